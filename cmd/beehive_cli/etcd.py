@@ -12,7 +12,7 @@ from beehive_cli.console.etcd import fetch, healthy, lines, probe, stale
 from beehive_cli.console.output import columns
 from beehive_cli.job_options import Cluster, show, where
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.report import Report
+from modules.etcdmanager.publish.report import Report
 
 
 @click.group()

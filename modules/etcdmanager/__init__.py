@@ -14,13 +14,13 @@ __all__ = ["Config", "make"]
 
 OFFERED_PARTS = (
     # `beehive etcd` and the page read and judge the members as this module does.
-    "conditions",
+    "decide.voter_checks",
     "direct",
-    "errors",
-    "findings",
+    "probe.errors",
+    "publish.conditions",
+    "publish.gate_input",
+    "publish.report",
     "reader",
-    "report",
-    "verdict",
 )
 """The further files of this package that the console, the page and the installer may import."""
 

@@ -6,13 +6,13 @@ import anyio
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config, checked
+from modules.etcdmanager.decide.learners import LearnerLimits
+from modules.etcdmanager.decide.members import Memory, evaluate
+from modules.etcdmanager.decide.voter_checks import COUNTING
 from modules.etcdmanager.distributions import DISTRIBUTIONS, LOCAL_ENDPOINT
-from modules.etcdmanager.findings import COUNTING
-from modules.etcdmanager.learners import LearnerLimits
-from modules.etcdmanager.members import Memory, evaluate
-from modules.etcdmanager.report import Report, ReportContext, report
+from modules.etcdmanager.probe.client import EtcdClient
+from modules.etcdmanager.publish.report import Report, ReportContext, report
 
 _replace = msgspec.structs.replace
 _MAX_COUNTING = 30.0

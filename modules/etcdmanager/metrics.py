@@ -1,12 +1,12 @@
 """The Prometheus gauges that are computed from an evaluation."""
 
 from beehive.module_metrics import GAUGE, Metric
-from modules.etcdmanager.findings import certificates
-from modules.etcdmanager.learners import lag
-from modules.etcdmanager.members import Evaluation, mismatches
-from modules.etcdmanager.quorum import orphans
-from modules.etcdmanager.report import is_healthy
-from modules.etcdmanager.snapshot import ClusterSnapshot, alarms
+from modules.etcdmanager.decide.learners import lag
+from modules.etcdmanager.decide.members import Evaluation, mismatches
+from modules.etcdmanager.decide.quorum import orphans
+from modules.etcdmanager.decide.voter_checks import certificates
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, alarms
+from modules.etcdmanager.publish.report import is_healthy
 
 _EXPIRY = "etcd_certificate_expiry_timestamp_seconds"
 _HELP = {

@@ -20,22 +20,9 @@ from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
-from modules.etcdmanager.actions import RemovalPlan, Remove
-from modules.etcdmanager.client import EtcdClient
-from modules.etcdmanager.conditions import (
-    OBSERVER_ANNOTATION,
-    PERIODS_UNTIL_STALE,
-    ObservedCondition,
-    condition_of,
-    foreign_writer,
-    is_stale,
-    states,
-)
+from modules.etcdmanager.change.one_change import Executor, Result
 from modules.etcdmanager.config import Config, effective
-from modules.etcdmanager.distributions import OWN_NAME, own_manager
-from modules.etcdmanager.errors import RefusedError
-from modules.etcdmanager.executor import Executor, Result
-from modules.etcdmanager.members import (
+from modules.etcdmanager.decide.members import (
     LEADER_MISSING,
     OBSERVER_STALE,
     VOTER,
@@ -44,12 +31,25 @@ from modules.etcdmanager.members import (
     mismatches,
     recall,
 )
+from modules.etcdmanager.decide.next_change import RemovalPlan, Remove
+from modules.etcdmanager.distributions import OWN_NAME, own_manager
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
-from modules.etcdmanager.node_writer import NodeWriter
+from modules.etcdmanager.probe.client import EtcdClient
+from modules.etcdmanager.probe.errors import RefusedError
+from modules.etcdmanager.publish.conditions import (
+    OBSERVER_ANNOTATION,
+    PERIODS_UNTIL_STALE,
+    ObservedCondition,
+    condition_of,
+    foreign_writer,
+    is_stale,
+    states,
+)
+from modules.etcdmanager.publish.gate_input import no_verdict, probed_at, verdict
+from modules.etcdmanager.publish.node_writer import NodeWriter
+from modules.etcdmanager.publish.report import Report, ReportContext, blind_report, report
+from modules.etcdmanager.publish.sharing import own_links
 from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_data, stored_report
-from modules.etcdmanager.report import Report, ReportContext, blind_report, report
-from modules.etcdmanager.sharing import own_links
-from modules.etcdmanager.verdict import no_verdict, probed_at, verdict
 
 _LIST_TIMEOUT = 2.0
 """Seconds to wait for the informer's cache, which stays empty if the process starts while the API server is down."""

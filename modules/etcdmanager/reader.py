@@ -17,8 +17,8 @@ from beehive.messages.kubernetes import (
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from modules.etcdmanager.config import Config, effective
-from modules.etcdmanager.report import Report
-from modules.etcdmanager.verdict import decode, no_verdict, verdict
+from modules.etcdmanager.publish.gate_input import decode, no_verdict, verdict
+from modules.etcdmanager.publish.report import Report
 
 ACCEPTS = (LeadershipChanged, Lagged)
 SENDS = (QuorumEvaluated, RecordEvent)

@@ -9,6 +9,8 @@ from tests.compat.released import MARK
 
 MOVED: dict[str, str] = {
     "modules.etcdmanager.records:OwnRecord": "modules.etcdmanager.progress:OwnRecord",
+    "modules.etcdmanager.progress:OwnRecord": "modules.etcdmanager.change.learner_records:OwnRecord",
+    "modules.etcdmanager.report:Report": "modules.etcdmanager.publish.report:Report",
     "modules.taskmanager.record:Record": "modules.taskmanager.edge.state:Record",
     "modules.upgrader.artefact:Extracted": "modules.upgrader.staging:Extracted",
     "modules.upgrader.confirmation:Word": "modules.upgrader.confirmation:Decision",

@@ -14,10 +14,10 @@ from modules.clients.kube.client import Client
 from modules.clients.kube.config import Config as ApiConfig
 from modules.clients.kube.responses import error_message, succeeded
 from modules.etcdmanager.config import Config, effective
-from modules.etcdmanager.errors import RefusedError
+from modules.etcdmanager.probe.errors import RefusedError
+from modules.etcdmanager.publish.gate_input import decode, lifetime, no_verdict, verdict
+from modules.etcdmanager.publish.report import MemberLine, Report
 from modules.etcdmanager.reader import NOBODY_PROBES
-from modules.etcdmanager.report import MemberLine, Report
-from modules.etcdmanager.verdict import decode, lifetime, no_verdict, verdict
 
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")

@@ -13,8 +13,8 @@ from beehive.environment import rfc3339
 from beehive_cli.console import etcd
 from beehive_cli.console.node.summary import NodeSummary
 from beehive_cli.console.output import relative
-from modules.etcdmanager import conditions
-from modules.etcdmanager.report import Report
+from modules.etcdmanager.publish import conditions
+from modules.etcdmanager.publish.report import Report
 
 _MAX_VERSIONS = 8
 _MAX_TARGETS = 16

@@ -24,7 +24,7 @@ from beehive_cli.console.rollout.client import ROLLOUTS, Rollouts
 from beehive_cli.console.view import change_of, phase_of
 from beehive_cli.console.waits import describe_waits
 from modules.clients.kube.client import Client
-from modules.etcdmanager.report import Report
+from modules.etcdmanager.publish.report import Report
 
 T = TypeVar("T")
 _MAX_SHOWN = 3

@@ -17,8 +17,8 @@ from beehive_cli.demo.cluster import ETCD_REPORT, Cluster
 from beehive_cli.demo.etcd_members import Members
 from beehive_cli.demo.runner import Outcome, ScenarioRunner
 from beehive_cli.demo.scenarios import NEW, Scenario
-from modules.etcdmanager.conditions import CONDITION
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.publish.conditions import CONDITION
 
 _TIMEOUT = 90.0
 _OUTAGE = 3.0

@@ -22,7 +22,7 @@ from modules.clients.kube.config import Config
 from modules.clients.kube.kinds import JOBS, NODES, REBOOT_POLICIES, ROLLOUTS, Kind, jobs_of
 from modules.clients.kube.optional import OptionalKind
 from modules.clients.kube.reflector import Reflector
-from modules.etcdmanager.report import Report
+from modules.etcdmanager.publish.report import Report
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout, NodeRebootPolicy)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))

@@ -12,10 +12,10 @@ import trustme
 
 from beehive.config import Duration
 from beehive.errors import UnavailableError
-from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import RefusedError
-from modules.etcdmanager.snapshot import ClusterSnapshot
+from modules.etcdmanager.probe.client import EtcdClient
+from modules.etcdmanager.probe.errors import RefusedError
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot
 from tests.support.etcd.cycles import config, follower
 from tests.support.hub.throttle import Throttle
 from tests.support.servers.etcd import EtcdCluster, Identity

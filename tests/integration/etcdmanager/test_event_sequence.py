@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 import pytest
 from aetcd import rpc
 
-from modules.etcdmanager.channels import Channels
+from modules.etcdmanager.probe.channels import Channels
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
 from tests.support.etcd.cycles import config, id_of
 from tests.support.servers.etcd import EtcdCluster, Identity, Member

@@ -168,7 +168,7 @@ async def test_refusal_after_auth_enable_is_unknown(cluster):
 @pytest.mark.parametrize("cycles", [5, pytest.param(150, marks=pytest.mark.exhaustive)])
 @pytest.mark.exhaustive
 async def test_heavy_writes_and_compactions_do_not_close_the_gate(cluster, cycles, monkeypatch):
-    monkeypatch.setattr("modules.etcdmanager.hashes._HASHED_PER_SECOND", 1e12)
+    monkeypatch.setattr("modules.etcdmanager.probe.hashes._HASHED_PER_SECOND", 1e12)
     async with open_gate(cluster) as gate:
         with cluster.writing(writers=8, pause=0):
             for _ in range(cycles):

@@ -9,8 +9,9 @@ from dataclasses import replace
 import httpx
 import pytest
 
-from modules.etcdmanager import debugvars, direct
-from modules.etcdmanager.heartbeats import heartbeat_size
+from modules.etcdmanager import direct
+from modules.etcdmanager.probe import debugvars
+from modules.etcdmanager.probe.heartbeats import heartbeat_size
 from tests.support.etcd.cycles import config
 from tests.support.etcd.faults import FaultyCluster
 from tests.support.etcd.gate import observing, open_gate

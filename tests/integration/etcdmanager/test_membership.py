@@ -3,10 +3,10 @@
 import pytest
 from aetcd import rpc
 
-from modules.etcdmanager.actions import Evict, Promote
-from modules.etcdmanager.channels import Channels
-from modules.etcdmanager.members import NOT_A_MEMBER
-from modules.etcdmanager.quorum import orphans
+from modules.etcdmanager.decide.members import NOT_A_MEMBER
+from modules.etcdmanager.decide.next_change import Evict, Promote
+from modules.etcdmanager.decide.quorum import orphans
+from modules.etcdmanager.probe.channels import Channels
 from tests.support.etcd.cycles import config, follower, id_of, reasons, state_of_node, watching
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import free_ports

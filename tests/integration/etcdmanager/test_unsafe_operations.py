@@ -6,14 +6,14 @@ from collections.abc import Iterator
 import pytest
 from aetcd import rpc
 
-from modules.etcdmanager import changes as changes_under_test
-from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.changes import Changes, Outcome
-from modules.etcdmanager.channels import Channels
-from modules.etcdmanager.executor import Result
-from modules.etcdmanager.learners import MAX_SNAPSHOT_SECONDS
-from modules.etcdmanager.members import NOT_A_MEMBER
-from modules.etcdmanager.snapshot import Member
+from modules.etcdmanager.change import etcd_writes as changes_under_test
+from modules.etcdmanager.change.etcd_writes import Changes, Outcome
+from modules.etcdmanager.change.one_change import Result
+from modules.etcdmanager.decide.learners import MAX_SNAPSHOT_SECONDS
+from modules.etcdmanager.decide.members import NOT_A_MEMBER
+from modules.etcdmanager.decide.next_change import Action, Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.probe.channels import Channels
+from modules.etcdmanager.probe.snapshot import Member
 from tests.support.etcd.cycles import Watch, config, follower, id_of, reasons, state_of_node, watching
 from tests.support.hub.throttle import Throttle
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build

@@ -1,7 +1,7 @@
 """Published etcd reports for the tests of command output."""
 
-from modules.etcdmanager.members import Memory
-from modules.etcdmanager.report import Report, ReportContext, report
+from modules.etcdmanager.decide.members import Memory
+from modules.etcdmanager.publish.report import Report, ReportContext, report
 from tests.support.etcd.members import NOW, evaluated, observed
 
 

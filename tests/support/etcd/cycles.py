@@ -7,11 +7,11 @@ from typing import Any
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from modules.etcdmanager.actions import Action
-from modules.etcdmanager.client import EtcdClient
+from modules.etcdmanager.change.one_change import Executor, Result
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.executor import Executor, Result
-from modules.etcdmanager.members import MemberState
+from modules.etcdmanager.decide.members import MemberState
+from modules.etcdmanager.decide.next_change import Action
+from modules.etcdmanager.probe.client import EtcdClient
 from tests.support.servers.etcd import EtcdCluster, Identity, Member
 
 

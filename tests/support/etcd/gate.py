@@ -11,12 +11,12 @@ from aetcd import rpc
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.config import Duration
 from beehive.errors import UnavailableError
-from modules.etcdmanager import debugvars
-from modules.etcdmanager.channels import Channels
-from modules.etcdmanager.findings import COUNTING
-from modules.etcdmanager.report import KEY, Report, ReportContext, report
-from modules.etcdmanager.sharing import own_links
-from modules.etcdmanager.verdict import verdict
+from modules.etcdmanager.decide.voter_checks import COUNTING
+from modules.etcdmanager.probe import debugvars
+from modules.etcdmanager.probe.channels import Channels
+from modules.etcdmanager.publish.gate_input import verdict
+from modules.etcdmanager.publish.report import KEY, Report, ReportContext, report
+from modules.etcdmanager.publish.sharing import own_links
 from modules.taskmanager.cloud.features.etcd.rules import objection
 from tests.support.etcd.cycles import watching
 
@@ -59,7 +59,7 @@ class Gate:
         """Run a cycle, and return why each member's Node would wait, by member name."""
         try:
             # New connections are made as if a period had passed.
-            with mock.patch("modules.etcdmanager.inspection._RECONNECT_AFTER", 0), _disturbed(self.watch.cluster):
+            with mock.patch("modules.etcdmanager.probe.inspection._RECONNECT_AFTER", 0), _disturbed(self.watch.cluster):
                 await asyncio.gather(*map(self._cycle, self._others))
                 result = self.result = await self._cycle(self.watch)
         except UnavailableError as error:

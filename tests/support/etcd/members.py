@@ -1,8 +1,8 @@
 """Members, probes and cluster snapshots for the tests of etcdmanager's pure logic."""
 
-from modules.etcdmanager.learners import LearnerClock, LearnerLimits
-from modules.etcdmanager.members import Evaluation, Memory, evaluate
-from modules.etcdmanager.snapshot import SILENT, STARTING, ClusterSnapshot, Member, Probe
+from modules.etcdmanager.decide.learners import LearnerClock, LearnerLimits
+from modules.etcdmanager.decide.members import Evaluation, Memory, evaluate
+from modules.etcdmanager.probe.snapshot import SILENT, STARTING, ClusterSnapshot, Member, Probe
 
 NOW = 1_000_000.0
 LIMITS = LearnerLimits()

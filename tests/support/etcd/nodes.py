@@ -19,7 +19,7 @@ from beehive.messages.kubernetes import (
     PatchObject,
     WriteResult,
 )
-from modules.etcdmanager.report import KEY, Report
+from modules.etcdmanager.publish.report import KEY, Report
 from tests.support.fakes.peers import Peers
 
 NAME = "etcd.k3s.cattle.io/node-name"

@@ -11,15 +11,15 @@ import msgspec
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.etcdmanager import executor
 from modules.etcdmanager import module as shell
-from modules.etcdmanager.actions import Action, Evict, Promote, Remove
-from modules.etcdmanager.changes import DONE, Outcome
-from modules.etcdmanager.client import Listing, ProbeResult
+from modules.etcdmanager.change import one_change
+from modules.etcdmanager.change.etcd_writes import DONE, Outcome
+from modules.etcdmanager.change.learner_records import key, write_k3s, write_own
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.learners import LearnerClock
-from modules.etcdmanager.progress import key, write_k3s, write_own
-from modules.etcdmanager.snapshot import ClusterSnapshot, Member, Probe, Progress
+from modules.etcdmanager.decide.learners import LearnerClock
+from modules.etcdmanager.decide.next_change import Action, Evict, Promote, Remove
+from modules.etcdmanager.probe.client import Listing, ProbeResult
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, Member, Probe, Progress
 
 
 class ScriptedCluster:
@@ -121,5 +121,5 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> ScriptedCluster:
         return made
 
     monkeypatch.setattr(shell, "EtcdClient", etcd)
-    monkeypatch.setattr(executor, "Changes", changes)
+    monkeypatch.setattr(one_change, "Changes", changes)
     return made

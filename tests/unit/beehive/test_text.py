@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.text import one_line, shortened, utf8_size
 from modules.clients.kube import responses
-from modules.etcdmanager.errors import describe_error
+from modules.etcdmanager.probe.errors import describe_error
 from modules.informer import events
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import fitted

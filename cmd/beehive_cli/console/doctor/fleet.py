@@ -17,8 +17,8 @@ from beehive_cli.console import etcd as etcd_report
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
-from modules.etcdmanager.findings import COUNTING
-from modules.etcdmanager.report import Report
+from modules.etcdmanager.decide.voter_checks import COUNTING
+from modules.etcdmanager.publish.report import Report
 from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"

@@ -11,7 +11,7 @@ from beehive_cli.console.doctor.cluster import Cluster
 from beehive_cli.console.doctor.findings import Check
 from modules.clients.kube.responses import Reply
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.report import MemberLine
+from modules.etcdmanager.publish.report import MemberLine
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import NOW
 

@@ -8,9 +8,9 @@ import pytest
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.etcd import fetch, format_age, healthy, lines, read, stale
-from modules.etcdmanager.learners import LearnerClock
-from modules.etcdmanager.members import Memory, Unresponsive
-from modules.etcdmanager.report import KEY
+from modules.etcdmanager.decide.learners import LearnerClock
+from modules.etcdmanager.decide.members import Memory, Unresponsive
+from modules.etcdmanager.publish.report import KEY
 from modules.informer.config import Config as ApiConfig
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, NODES, NOW, THREE, WELL, answer, member

@@ -30,7 +30,7 @@ from beehive_cli.ui.views.jobs import job_view
 from beehive_cli.ui.views.nodes import node_view
 from beehive_cli.ui.views.rollouts import rollout_view
 from modules.clients.kube.responses import Reply
-from modules.etcdmanager.report import MemberLine
+from modules.etcdmanager.publish.report import MemberLine
 from modules.informer.config import Config
 from modules.rollout.plan.model import CheckResult
 from tests.support.console.etcd import report_of

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.learners import MAX_SNAPSHOT_SECONDS
-from modules.etcdmanager.members import Memory
-from modules.etcdmanager.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress
+from modules.etcdmanager.decide.learners import MAX_SNAPSHOT_SECONDS
+from modules.etcdmanager.decide.members import Memory
+from modules.etcdmanager.decide.next_change import Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.probe.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress
 from tests.support.etcd.members import DEAD, HUNG, NODES, NOW, THREE, WELL, answer, evaluated, idle, member, observed
 
 FOUR = (*THREE, member(4, learner=True))

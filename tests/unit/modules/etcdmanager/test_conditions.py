@@ -5,7 +5,8 @@ import pytest
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition, NodeStatus
 from beehive.environment import rfc3339
-from modules.etcdmanager.conditions import (
+from modules.etcdmanager.decide.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, MemberState
+from modules.etcdmanager.publish.conditions import (
     CONDITION,
     OBSERVER_ANNOTATION,
     ObservedCondition,
@@ -15,7 +16,6 @@ from modules.etcdmanager.conditions import (
     is_stale,
     states,
 )
-from modules.etcdmanager.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, MemberState
 
 START = 1_767_225_600.0
 

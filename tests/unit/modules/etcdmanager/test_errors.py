@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.etcdmanager.errors import GONE, NEXT, REFUSED, RETRY, UNKNOWN, WAIT, describe_error, meaning
+from modules.etcdmanager.probe.errors import GONE, NEXT, REFUSED, RETRY, UNKNOWN, WAIT, describe_error, meaning
 
 TABLE = [
     ("FAILED_PRECONDITION", "etcdserver: can only promote a learner member which is in sync with leader", WAIT),

@@ -6,14 +6,14 @@ import pytest
 
 from beehive.environment import Environment
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition, RecordEvent
-from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.changes import Outcome
+from modules.etcdmanager.change.etcd_writes import Outcome
+from modules.etcdmanager.change.learner_records import key, read_k3s, write_own
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.learners import LearnerClock
+from modules.etcdmanager.decide.learners import LearnerClock
+from modules.etcdmanager.decide.next_change import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.node_writer import REFUSED
-from modules.etcdmanager.progress import key, read_k3s, write_own
-from modules.etcdmanager.snapshot import SILENT, Member, Probe, Progress
+from modules.etcdmanager.probe.snapshot import SILENT, Member, Probe, Progress
+from modules.etcdmanager.publish.node_writer import REFUSED
 from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import GetConfigMap, LeadershipChanged, Unreachable
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.findings import Standing, link_warnings
-from modules.etcdmanager.handshakes import own_certificates
-from modules.etcdmanager.heartbeats import HeartbeatCounter, Link, Sample
+from modules.etcdmanager.decide.voter_checks import Standing, link_warnings
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.sharing import own_links, with_shared_links
-from modules.etcdmanager.snapshot import Handshake, Inspection, Links
+from modules.etcdmanager.probe.handshakes import own_certificates
+from modules.etcdmanager.probe.heartbeats import HeartbeatCounter, Link, Sample
+from modules.etcdmanager.probe.snapshot import Handshake, Inspection, Links
+from modules.etcdmanager.publish.sharing import own_links, with_shared_links
 from tests.support.console.etcd import report_of
 from tests.support.etcd.k3s_layout import with_serial_zero
 from tests.support.etcd.members import DEAD, NODES, NOW, answer, evaluated, member, observed

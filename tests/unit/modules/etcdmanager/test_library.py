@@ -7,9 +7,9 @@ import sys
 import pytest
 from aetcd import rpc
 
-from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.module import EtcdManager
+from modules.etcdmanager.probe.channels import Channels, EtcdError
 from modules.etcdmanager.reader import ReportReader
 from tests import TOP
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.etcdmanager.members import (
+from modules.etcdmanager.decide.members import (
     LEADER_MISSING,
     LEARNER,
     NOT_A_MEMBER,
@@ -13,7 +13,7 @@ from modules.etcdmanager.members import (
     Unresponsive,
     recall,
 )
-from modules.etcdmanager.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress, leader
+from modules.etcdmanager.probe.snapshot import BUSY, ClusterSnapshot, Member, Probe, Progress, leader
 from tests.support.etcd.members import DEAD, HUNG, NODES, NOW, THREE, URL, WELL, answer, evaluated, member, observed
 
 

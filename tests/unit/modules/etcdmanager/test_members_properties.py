@@ -9,10 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.members import Evaluation, Memory
-from modules.etcdmanager.report import ReportContext, report
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.decide.members import Evaluation, Memory
+from modules.etcdmanager.decide.next_change import Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.probe.snapshot import (
     ANSWERED,
     BUSY,
     ClusterSnapshot,
@@ -25,7 +24,8 @@ from modules.etcdmanager.snapshot import (
     majority,
     state_of,
 )
-from modules.etcdmanager.verdict import verdict
+from modules.etcdmanager.publish.gate_input import verdict
+from modules.etcdmanager.publish.report import ReportContext, report
 from tests.support.etcd.members import DEAD, HUNG, NOW, answer, evaluated
 
 EXAMPLES = settings(max_examples=150, deadline=None)

@@ -26,8 +26,8 @@ from beehive.messages.kubernetes import (
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.distributions import OWN_NAME
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.snapshot import Probe
-from modules.etcdmanager.verdict import verdict
+from modules.etcdmanager.probe.snapshot import Probe
+from modules.etcdmanager.publish.gate_input import verdict
 from tests.support.etcd.nodes import NAME, FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone

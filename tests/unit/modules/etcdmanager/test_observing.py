@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from beehive.api.node import NodeCondition, NodeInfo
 from beehive.environment import Environment, rfc3339
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
-from modules.etcdmanager.actions import Promote
-from modules.etcdmanager.conditions import OBSERVER_ANNOTATION
 from modules.etcdmanager.config import OWN_NAME, Config
+from modules.etcdmanager.decide.next_change import Promote
 from modules.etcdmanager.module import EtcdManager
-from modules.etcdmanager.snapshot import SILENT, Probe
+from modules.etcdmanager.probe.snapshot import SILENT, Probe
+from modules.etcdmanager.publish.conditions import OBSERVER_ANNOTATION
 from tests.support.console.etcd import report_of
 from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.environment import rfc3339
-from modules.etcdmanager.learners import LearnerClock
-from modules.etcdmanager.progress import key, merged, read_k3s, read_own, write_k3s, write_own
+from modules.etcdmanager.change.learner_records import key, merged, read_k3s, read_own, write_k3s, write_own
+from modules.etcdmanager.decide.learners import LearnerClock
 
 NOW = 1_767_225_600.0
 BIG = 9368631610130652069

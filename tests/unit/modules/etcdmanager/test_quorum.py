@@ -2,10 +2,10 @@
 
 import pytest
 
-from modules.etcdmanager.members import Memory, Unresponsive
-from modules.etcdmanager.quorum import orphans
-from modules.etcdmanager.report import may_go_down
-from modules.etcdmanager.snapshot import BUSY, Alarm, ClusterSnapshot, Inspection, Probe, alarms, majority
+from modules.etcdmanager.decide.members import Memory, Unresponsive
+from modules.etcdmanager.decide.quorum import orphans
+from modules.etcdmanager.probe.snapshot import BUSY, Alarm, ClusterSnapshot, Inspection, Probe, alarms, majority
+from modules.etcdmanager.publish.report import may_go_down
 from tests.support.etcd.members import DEAD, HUNG, NODES, THREE, WELL, answer, evaluated, member, observed
 
 FIVE = tuple(member(number) for number in range(1, 6))

@@ -9,9 +9,9 @@ from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import GetConfigMap, LeadershipChanged, Unreachable
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.publish.gate_input import verdict
+from modules.etcdmanager.publish.report import KEY
 from modules.etcdmanager.reader import ReportReader
-from modules.etcdmanager.report import KEY
-from modules.etcdmanager.verdict import verdict
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, NODES, NOW, THREE, WELL
 from tests.support.fakes.peers import alone

@@ -2,8 +2,8 @@
 
 import pytest
 
-from modules.etcdmanager.report import ReportContext, report
-from modules.etcdmanager.verdict import verdict
+from modules.etcdmanager.publish.gate_input import verdict
+from modules.etcdmanager.publish.report import ReportContext, report
 from modules.notifier.notices import about_etcd
 from tests.support.etcd.members import NODES, NOW, answer, evaluated, member, observed
 

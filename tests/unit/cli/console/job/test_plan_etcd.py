@@ -4,7 +4,7 @@ import pytest
 
 from beehive_cli.console.job.plan import preview
 from beehive_cli.console.job.plan_etcd import with_verdict
-from modules.etcdmanager.verdict import no_verdict, verdict
+from modules.etcdmanager.publish.gate_input import no_verdict, verdict
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, THREE, WELL
 from tests.support.fakes.jobs import START, a_job, nodes

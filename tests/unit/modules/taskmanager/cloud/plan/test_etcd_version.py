@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from beehive_cli.console.job.plan import preview
 from beehive_cli.console.job.plan_etcd import with_verdict
-from modules.etcdmanager.verdict import verdict
+from modules.etcdmanager.publish.gate_input import verdict
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import THREE, WELL
 from tests.support.fakes.jobs import START, a_job, nodes, phases

@@ -8,9 +8,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from modules.etcdmanager.learners import LearnerClock, LearnerLimits, why_not_evicted, why_not_promoted
-from modules.etcdmanager.quorum import nodes_of, why_not_remove
-from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Facts, Member, label, state_of
+from modules.etcdmanager.decide.learners import LearnerClock, LearnerLimits, why_not_evicted, why_not_promoted
+from modules.etcdmanager.decide.quorum import nodes_of, why_not_remove
+from modules.etcdmanager.probe.snapshot import ANSWERED, ClusterSnapshot, Facts, Member, label, state_of
 
 
 class Promote(Struct, frozen=True, tag=True):

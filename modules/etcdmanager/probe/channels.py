@@ -19,8 +19,8 @@ import grpc.aio
 from beehive.errors import RejectedError
 from beehive.files import read_bytes
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import NEXT, UNKNOWN, describe_error, meaning
-from modules.etcdmanager.tls_diagnosis import address, context, stamp
+from modules.etcdmanager.probe.errors import NEXT, UNKNOWN, describe_error, meaning
+from modules.etcdmanager.probe.tls_diagnosis import address, context, stamp
 
 _OPTIONS = (
     ("grpc.initial_reconnect_backoff_ms", 100),

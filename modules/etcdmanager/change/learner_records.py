@@ -11,7 +11,7 @@ import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
 from beehive.environment import from_rfc3339, rfc3339
-from modules.etcdmanager.learners import LearnerClock
+from modules.etcdmanager.decide.learners import LearnerClock
 
 PREFIX = "beehive/etcd/learners/"
 

@@ -11,14 +11,14 @@ from typing import Any
 from aetcd import rpc
 from msgspec import Struct
 
-from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.channels import Channels, EtcdError
-from modules.etcdmanager.client import Listing
+from modules.etcdmanager.change.learner_records import key, write_k3s, write_own
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import GONE, NEXT, RETRY, UNKNOWN, WAIT
-from modules.etcdmanager.learners import LearnerClock
-from modules.etcdmanager.progress import key, write_k3s, write_own
-from modules.etcdmanager.snapshot import Member
+from modules.etcdmanager.decide.learners import LearnerClock
+from modules.etcdmanager.decide.next_change import Action, Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.probe.channels import Channels, EtcdError
+from modules.etcdmanager.probe.client import Listing
+from modules.etcdmanager.probe.errors import GONE, NEXT, RETRY, UNKNOWN, WAIT
+from modules.etcdmanager.probe.snapshot import Member
 
 DEADLINE = 5.0
 """The timeout of one change, in seconds."""

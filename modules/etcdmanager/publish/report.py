@@ -3,11 +3,11 @@
 from msgspec import Struct, field
 
 from beehive.environment import rfc3339
-from modules.etcdmanager.findings import Standing, expiry_warnings, link_warnings
-from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
-from modules.etcdmanager.members import NOT_A_MEMBER, Evaluation
-from modules.etcdmanager.quorum import nodes_of, orphans, why_not_remove
-from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, probe_problem, state_of
+from modules.etcdmanager.decide.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
+from modules.etcdmanager.decide.members import NOT_A_MEMBER, Evaluation
+from modules.etcdmanager.decide.quorum import nodes_of, orphans, why_not_remove
+from modules.etcdmanager.decide.voter_checks import Standing, expiry_warnings, link_warnings
+from modules.etcdmanager.probe.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, probe_problem, state_of
 
 KEY = "report.json"
 """The report's key in the ConfigMap's data."""

@@ -17,8 +17,8 @@ from beehive.errors import RejectedError
 from beehive.files import read_bytes
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.distributions import PEER_FILES
-from modules.etcdmanager.snapshot import Handshake, Validity
-from modules.etcdmanager.tls_diagnosis import address, context
+from modules.etcdmanager.probe.snapshot import Handshake, Validity
+from modules.etcdmanager.probe.tls_diagnosis import address, context
 
 _CLOSE_TIMEOUT = 0.5
 _SELF_SIGNED = 18

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from beehive.api.node import Node, NodeCondition
 from beehive.environment import from_rfc3339, rfc3339
-from modules.etcdmanager.members import MemberState
+from modules.etcdmanager.decide.members import MemberState
 
 CONDITION = "EtcdIsVoter"
 OBSERVER_ANNOTATION = "beehive/etcd-observer"

@@ -162,7 +162,7 @@ class Facts(Struct, frozen=True):
     index: int
     """The highest commit index that a voter reported."""
     doubtful: frozenset[int] = frozenset()
-    """The voters with a finding; see `findings.py`."""
+    """The voters with a finding; see `decide/voter_checks.py`."""
     departed: frozenset[str] = frozenset()
     """The names of the members that this process has seen leave the list since their removal was requested."""
 

@@ -21,13 +21,13 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )
 from beehive.module import Endpoint
-from modules.etcdmanager.actions import Promote, RemovalPlan
-from modules.etcdmanager.conditions import CONDITION, OBSERVER_ANNOTATION, condition_of, due
+from modules.etcdmanager.change.one_change import Result
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.executor import Result
-from modules.etcdmanager.members import MemberState
-from modules.etcdmanager.quorum import nodes_of
-from modules.etcdmanager.report import KEY, Report
+from modules.etcdmanager.decide.members import MemberState
+from modules.etcdmanager.decide.next_change import Promote, RemovalPlan
+from modules.etcdmanager.decide.quorum import nodes_of
+from modules.etcdmanager.publish.conditions import CONDITION, OBSERVER_ANNOTATION, condition_of, due
+from modules.etcdmanager.publish.report import KEY, Report
 
 REFUSED = "beehive/etcd-removal-refused"
 """The annotation that says why a requested removal has not been carried out."""

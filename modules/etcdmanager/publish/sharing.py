@@ -12,9 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.etcdmanager.findings import Standing
-from modules.etcdmanager.snapshot import ClusterSnapshot, Inspection, Links
-from modules.etcdmanager.verdict import decode
+from modules.etcdmanager.decide.voter_checks import Standing
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, Inspection, Links
+from modules.etcdmanager.publish.gate_input import decode
 
 _PREFIX = "links-"
 _SLACK = 10.0

@@ -12,16 +12,16 @@ import msgspec
 from msgspec import Struct
 
 from beehive.environment import Environment
-from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remove
-from modules.etcdmanager.changes import DONE, Changes, Outcome
-from modules.etcdmanager.client import EtcdClient, ProbeResult
+from modules.etcdmanager.change.etcd_writes import DONE, Changes, Outcome
+from modules.etcdmanager.change.learner_records import merged, read_k3s, read_own
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.findings import DATA
-from modules.etcdmanager.learners import LearnerLimits
-from modules.etcdmanager.members import Evaluation, Memory, evaluate
-from modules.etcdmanager.progress import merged, read_k3s, read_own
-from modules.etcdmanager.sharing import stored_findings, with_shared_links
-from modules.etcdmanager.snapshot import ClusterSnapshot, probe_problem
+from modules.etcdmanager.decide.learners import LearnerLimits
+from modules.etcdmanager.decide.members import Evaluation, Memory, evaluate
+from modules.etcdmanager.decide.next_change import Action, Evict, MoveLeader, Promote, Remove
+from modules.etcdmanager.decide.voter_checks import DATA
+from modules.etcdmanager.probe.client import EtcdClient, ProbeResult
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, probe_problem
+from modules.etcdmanager.publish.sharing import stored_findings, with_shared_links
 
 _MAX_PROBES_AFTER_PROMOTION = 10
 

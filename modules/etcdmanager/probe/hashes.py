@@ -11,7 +11,7 @@ import anyio
 from aetcd import rpc
 from msgspec import Struct
 
-from modules.etcdmanager.channels import Channels, EtcdError
+from modules.etcdmanager.probe.channels import Channels, EtcdError
 
 _HASHED_PER_SECOND = 1e6
 """The average number of bytes per second that an observer has each member scan."""

@@ -9,8 +9,8 @@ import msgspec
 from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
-from modules.etcdmanager.conditions import PERIODS_UNTIL_STALE
-from modules.etcdmanager.report import KEY, MemberLine, Report
+from modules.etcdmanager.publish.conditions import PERIODS_UNTIL_STALE
+from modules.etcdmanager.publish.report import KEY, MemberLine, Report
 
 _SLACK = 10.0
 """Seconds that a cycle may take in addition to its period."""

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.snapshot import Links, version_numbers
+from modules.etcdmanager.probe.snapshot import Links, version_numbers
 
 _LATE = 1.0
 """Seconds by which a window is shortened before a heartbeat counts as missed."""

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.etcdmanager.actions import Action, RemovalPlan, choose_action
-from modules.etcdmanager.findings import Finding, Standing, findings
-from modules.etcdmanager.learners import LearnerClock, LearnerLimits, clocks
-from modules.etcdmanager.quorum import Quorum, nodes_of, quorum
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.decide.learners import LearnerClock, LearnerLimits, clocks
+from modules.etcdmanager.decide.next_change import Action, RemovalPlan, choose_action
+from modules.etcdmanager.decide.quorum import Quorum, nodes_of, quorum
+from modules.etcdmanager.decide.voter_checks import Finding, Standing, findings
+from modules.etcdmanager.probe.snapshot import (
     ANSWERED,
     BUSY,
     STARTING,

@@ -15,9 +15,9 @@ from msgspec import Struct
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.net import http
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.heartbeats import Sample
-from modules.etcdmanager.snapshot import Member, Progress
-from modules.etcdmanager.tls_diagnosis import address, context
+from modules.etcdmanager.probe.heartbeats import Sample
+from modules.etcdmanager.probe.snapshot import Member, Progress
+from modules.etcdmanager.probe.tls_diagnosis import address, context
 
 _MAX_BYTES = 4 * 1024 * 1024
 _ACTIVE_PEER = re.compile(rb'\netcd_network_active_peers\{Local="\w+",Remote="([0-9a-f]+)"} [1-9]')

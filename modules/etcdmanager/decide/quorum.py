@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.findings import Finding, unchecked
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.decide.voter_checks import Finding, unchecked
+from modules.etcdmanager.probe.snapshot import (
     ClusterSnapshot,
     Facts,
     Member,

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.probe.snapshot import (
     ANSWERED,
     BUSY,
     STARTING,

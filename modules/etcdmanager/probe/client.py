@@ -15,14 +15,23 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.etcdmanager import debugvars
-from modules.etcdmanager.channels import Channels, EtcdError
+from modules.etcdmanager.change.learner_records import PREFIX
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import REFUSED, RETRY, RefusedError, is_from_learner, is_port_closed
-from modules.etcdmanager.inspection import Inspector
-from modules.etcdmanager.progress import PREFIX
-from modules.etcdmanager.snapshot import BUSY, SILENT, STARTING, ClusterSnapshot, Member, Probe, facts, probe_problem
-from modules.etcdmanager.tls_diagnosis import OPEN_AND_SILENT, explain
+from modules.etcdmanager.probe import debugvars
+from modules.etcdmanager.probe.channels import Channels, EtcdError
+from modules.etcdmanager.probe.errors import REFUSED, RETRY, RefusedError, is_from_learner, is_port_closed
+from modules.etcdmanager.probe.inspection import Inspector
+from modules.etcdmanager.probe.snapshot import (
+    BUSY,
+    SILENT,
+    STARTING,
+    ClusterSnapshot,
+    Member,
+    Probe,
+    facts,
+    probe_problem,
+)
+from modules.etcdmanager.probe.tls_diagnosis import OPEN_AND_SILENT, explain
 
 
 class Listing(Struct, frozen=True):

@@ -10,7 +10,7 @@ from itertools import combinations
 from msgspec import Struct
 
 from beehive.environment import rfc3339
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.probe.snapshot import (
     ClusterSnapshot,
     Facts,
     Handshake,

@@ -7,12 +7,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
-from modules.etcdmanager import debugvars
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.debugvars import Flags, Metrics, NotServedError
 from modules.etcdmanager.distributions import DISTRIBUTIONS, LOCAL_ENDPOINT
-from modules.etcdmanager.heartbeats import HeartbeatCounter, Link, heartbeat_size
-from modules.etcdmanager.snapshot import ClusterSnapshot, Links, probe_problem
+from modules.etcdmanager.probe import debugvars
+from modules.etcdmanager.probe.debugvars import Flags, Metrics, NotServedError
+from modules.etcdmanager.probe.heartbeats import HeartbeatCounter, Link, heartbeat_size
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, Links, probe_problem
 
 
 class Reading(Struct, frozen=True):

@@ -6,13 +6,13 @@ import anyio
 from aetcd import rpc
 from msgspec.structs import replace
 
-from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.distributions import DISTRIBUTIONS, ELECTION_TIMEOUT
-from modules.etcdmanager.handshakes import as_peer, handshake, own_certificates
-from modules.etcdmanager.hashes import Databases, Hasher
-from modules.etcdmanager.links import LinkWatcher, Reading
-from modules.etcdmanager.snapshot import (
+from modules.etcdmanager.probe.channels import Channels, EtcdError
+from modules.etcdmanager.probe.handshakes import as_peer, handshake, own_certificates
+from modules.etcdmanager.probe.hashes import Databases, Hasher
+from modules.etcdmanager.probe.links import LinkWatcher, Reading
+from modules.etcdmanager.probe.snapshot import (
     ClusterSnapshot,
     Inspection,
     Member,

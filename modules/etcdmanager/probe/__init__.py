@@ -1,0 +1,1 @@
+"""Ask the members for their state, and collect the responses in a snapshot."""
