@@ -1,5 +1,6 @@
 """Topic `etcd`, owned by etcdmanager: which nodes etcd needs for its quorum."""
 
+from beehive.api.etcd import EtcdState
 from beehive.message import Event
 
 
@@ -33,7 +34,5 @@ class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.memb
     """The Nodes whose member does not count towards the quorum because of a finding."""
     spares_healthy_voter: bool = False
     """Whether any one of the healthy voters may go down, even if other Nodes are critical."""
-
-    def lacks_spare(self) -> bool:
-        """Return whether it is known that etcd cannot do without one of its healthy voters."""
-        return self.known and bool(self.critical_nodes) and not self.spares_healthy_voter
+    state: EtcdState | None = None
+    """What may need a person, or None if the last one still applies."""

@@ -1,4 +1,4 @@
-"""`beehive etcd status`."""
+"""`beehive etcd`."""
 
 import asyncio
 import re
@@ -6,18 +6,24 @@ import re
 import click
 import msgspec
 
+from beehive.api.attention import Objects
+from beehive.api.etcd import TURN_KEY, Turn, decode_turn
 from beehive.environment import Environment
-from beehive.errors import EXIT_FAILED, EXIT_OK, UnavailableError
-from beehive_cli.console.etcd import fetch, healthy, lines, probe, stale
+from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
+from beehive.text import one_line
+from beehive_cli.console import etcd_changes
+from beehive_cli.console.etcd import fetch, healthy, lines, probe, stale, stored_data, stored_report, stored_turn
+from beehive_cli.console.fleet import list_attention
 from beehive_cli.console.output import columns
-from beehive_cli.job_options import Cluster, show, where
+from beehive_cli.job_options import Cluster, confirmed, show, where
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.publish.concerns import state_of
 from modules.etcdmanager.publish.report import Report
 
 
 @click.group()
 def etcd() -> None:
-    """Show the etcd members and whether a node may go down."""
+    """Show the etcd members and whether a node may go down, or remove a member."""
 
 
 @etcd.command()
@@ -41,13 +47,67 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     if given and (problem := next(config.problems(), None)):
         raise click.UsageError(_in_terms_of_flags(": ".join(problem)))
     asks_etcd = direct or bool(given)  # Each option about the connection implies --direct.
-    report = asyncio.run(probe(config, Environment().now())) if asks_etcd else _stored_or_probed(where, config)
+    stored = None if asks_etcd else _read_stored(where, config)
+    report, turn = stored or (asyncio.run(probe(config, Environment().now())), None)
     now = Environment().now()
     if output:
-        show({**msgspec.to_builtins(report), "stale": stale(report, now) or ""}, output)
+        attention = list_attention(Objects(etcd=state_of(report, turn)), now, knows_nodes=True)
+        more = {"stale": stale(report, now) or "", "turn": msgspec.to_builtins(turn), "attention": attention}
+        show(msgspec.to_builtins(report) | more, output)
     else:
-        click.echo("\n".join(lines(report, now, columns())))
+        click.echo("\n".join(lines(report, now, columns(), turn)))
     return EXIT_OK if healthy(report, now) else EXIT_FAILED
+
+
+@etcd.command()
+@where
+@click.argument("name", metavar="NAME-OR-ID")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--cancel", is_flag=True, help="Withdraw a request that is still waiting.")
+def remove(where: Cluster, name: str, yes: bool, cancel: bool) -> int:
+    """Remove a member, even one that has no Node. Show first what will remain."""
+    location = where.connect(where.installation)["etcdmanager"].report
+    report = where.connect(lambda client: stored_report(client, location))
+    member = etcd_changes.find_member(report, name)
+    label = one_line(member.member)
+    if cancel:
+        where.connect(lambda client: etcd_changes.request_removal(client, location, member, is_wanted=False))
+        click.echo(f"This command's request to remove {label} is withdrawn.")
+        return EXIT_OK
+    click.echo("\n".join(etcd_changes.preview_removal(report, member, Environment().now())))
+    if not (yes or confirmed(f"Remove {label}?")):
+        return EXIT_FAILED
+    where.connect(lambda client: etcd_changes.request_removal(client, location, member))
+    click.echo(f"Waiting for the observer. To withdraw the request: beehive etcd remove {member.id} --cancel", err=True)
+    if why := where.connect(lambda client: etcd_changes.await_removal(client, location, member, report)):
+        click.echo(f"{label} is still a member, and the request stands: {why}.", err=True)
+        return EXIT_FAILED
+    click.echo(f"{label} was removed.")
+    if member.node != "-":
+        click.echo(f"Shut its server down, and then run: kubectl delete node {member.node}")
+    return EXIT_OK
+
+
+@etcd.command("end-turn")
+@where
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+def end_turn(where: Cluster, yes: bool) -> int:
+    """End the turn of a server that does not answer, so that jobs can restart the others."""
+    location = where.connect(where.installation)["etcdmanager"].report
+    stored = where.connect(lambda client: stored_data(client, location)).get(TURN_KEY, "")
+    turn = decode_turn(stored)
+    if turn is None:
+        click.echo("No server has the turn to go down.")
+        return EXIT_OK
+    click.echo(f"At present, {one_line(turn.describe())}.")
+    if turn.is_assigned:
+        raise RejectedError("That job still has the node in progress. Wait for its timeout, or delete the job.")
+    click.echo("If that host is still at work, it may stop together with the next one, and etcd may lose its quorum.")
+    if not (yes or confirmed("Is it idle or switched off?")):
+        return EXIT_FAILED
+    where.connect(lambda client: etcd_changes.end_turn(client, location, stored))
+    click.echo("The turn has ended.")
+    return EXIT_OK
 
 
 def _in_terms_of_flags(text: str) -> str:
@@ -62,14 +122,16 @@ def _in_terms_of_flags(text: str) -> str:
     return text
 
 
-def _stored_or_probed(where: Cluster, config: Config) -> Report:
-    """Return the stored report. If the API server is unavailable and endpoints are set, ask etcd directly."""
+def _read_stored(where: Cluster, config: Config) -> tuple[Report, Turn | None] | None:
+    """Return the stored report and turn, or None if the API server is unavailable and etcd can be asked instead."""
     try:
         settings = where.connect(where.installation)
-        return asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
+        location = settings["etcdmanager"].report
+        report = asyncio.run(fetch(settings["informer"], location))
+        return report, where.connect(lambda client: stored_turn(client, location))
     except UnavailableError as error:
         if not config.endpoints:
             advice = "If etcd has lost its quorum, run beehive etcd status --direct as root on a server."
             raise UnavailableError(f"{error.reason.rstrip('.')}. {advice}") from None
         click.echo(f"Asking etcd directly, because the report cannot be read. {error.reason}", err=True)
-    return asyncio.run(probe(config, Environment().now()))
+    return None

@@ -6,6 +6,7 @@ import click
 import msgspec
 
 from beehive.errors import EXIT_FAILED, EXIT_OK
+from beehive_cli.console.etcd import stored_turn
 from beehive_cli.console.output import columns
 from beehive_cli.console.status import FleetStatus, format_status, read_objects, read_report, summarize
 from beehive_cli.job_options import Cluster, lines, now, show, where
@@ -23,7 +24,9 @@ def status(where: Cluster, output: str | None) -> int:
 
     async def read(client: Client) -> FleetStatus:
         (objects, unreadable), settings = await asyncio.gather(read_objects(client), where.installation(client))
-        return summarize(objects, unreadable, await read_report(client, settings["etcdmanager"].report), now())
+        location = settings["etcdmanager"].report
+        report, turn = await asyncio.gather(read_report(client, location), stored_turn(client, location))
+        return summarize(objects, unreadable, report, now(), turn)
 
     result = where.connect(read)
     if output:

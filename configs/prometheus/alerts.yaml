@@ -415,6 +415,16 @@ groups:
       description: "Run beehive etcd status, which names the certificate, and renew it."
       runbook: docs/operations.md#beehiveetcdcertificateexpiring
       runbook_url: docs/operations.md#beehiveetcdcertificateexpiring
+  - alert: BeehiveEtcdNearQuota
+    expr: max(beehive_etcd_quota_used_ratio) >= 0.8
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "An etcd database uses 80 % of its quota or more."
+      action: "Run beehive etcd status, which names the members. Defragment them one at a time, or raise the quota."
+      description: "Run beehive etcd status, which names the members. Defragment them one at a time, or raise the quota."
+      runbook: docs/operations.md#beehiveetcdnearquota
+      runbook_url: docs/operations.md#beehiveetcdnearquota
   - alert: BeehiveEtcdBlind
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}

@@ -253,6 +253,7 @@ tests:
   - {series: 'up{job="beehive",instance="a"}', values: '1x60'}
   - {series: 'beehive_etcd_voters_doubtful{instance="a"}', values: '1x5 0x5 1x40'}
   - {series: 'beehive_etcd_certificate_expiry_timestamp_seconds{instance="a"}', values: '2593200x50'}
+  - {series: 'beehive_etcd_quota_used_ratio{instance="a"}', values: '0.79x20 0.8x30'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{labels: '{}', value: 0}]}
   - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
@@ -260,6 +261,7 @@ tests:
     exp_samples:
     - {labels: '{alertname="BeehiveEtcdMemberDoubtful"}', value: 1}
     - {labels: '{alertname="BeehiveEtcdCertificateExpiring"}', value: 1}
+    - {labels: '{alertname="BeehiveEtcdNearQuota"}', value: 1}
 - interval: 1m
   name: etcd stays unhealthy for every observer, and then keeps a learner
   input_series:

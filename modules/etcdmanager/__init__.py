@@ -17,9 +17,10 @@ OFFERED_PARTS = (
     "decide.voter_checks",
     "direct",
     "probe.errors",
-    "publish.conditions",
+    "publish.concerns",
     "publish.gate_input",
     "publish.report",
+    "publish.sharing",
     "reader",
 )
 """The further files of this package that the console, the page and the installer may import."""

@@ -5,7 +5,7 @@ from modules.etcdmanager.decide.learners import lag
 from modules.etcdmanager.decide.members import Evaluation, mismatches
 from modules.etcdmanager.decide.quorum import orphans
 from modules.etcdmanager.decide.voter_checks import certificates
-from modules.etcdmanager.probe.snapshot import ClusterSnapshot, alarms
+from modules.etcdmanager.probe.snapshot import ClusterSnapshot, alarms, quota_of
 from modules.etcdmanager.publish.report import is_healthy
 
 _EXPIRY = "etcd_certificate_expiry_timestamp_seconds"
@@ -22,6 +22,7 @@ _HELP = {
     "etcd_learner_idle_seconds": "Longest time for which a learner has made no progress",
     "etcd_ghosts": "Orphan members, which no Node claims",
     "etcd_membership_mismatches": "Nodes whose member contradicts the member list, or shares its name with another",
+    "etcd_quota_used_ratio": "The largest share of its quota that a member's database uses, if a quota is known",
     "etcd_alarms": "Active alarms",
     "etcd_has_quorum": "1 while a majority of the voters responds and agrees on a leader",
     "etcd_may_add_member": "1 while a member may be added",
@@ -39,7 +40,13 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
     learners = [member for member in observed.members if member.is_learner]
     lags = [entries for learner in learners if (entries := lag(learner, observed, evaluation.facts)) is not None]
     first = min(certificates(observed).values(), default=None)
+    used = [
+        observed.probes[member.id].db_size / quota
+        for member in observed.members
+        if (quota := quota_of(member, observed))
+    ]
     return {
+        **({"etcd_quota_used_ratio": max(used)} if used else {}),
         **({_EXPIRY: first.ends} if first else {}),
         "etcd_healthy": float(is_healthy(observed, evaluation)),
         "etcd_voters_doubtful": len(evaluation.findings),

@@ -11,11 +11,13 @@ from collections.abc import Iterable, Mapping
 import anyio
 import msgspec
 
+from beehive.api.etcd import TURN_KEY, decode_turn
 from beehive.api.last_change import disrupted_until, find_unanswered_timeout
 from beehive.api.node import CORDON, Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Envelope
+from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
@@ -36,6 +38,7 @@ from modules.etcdmanager.distributions import OWN_NAME, own_manager
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.probe.client import EtcdClient
 from modules.etcdmanager.probe.errors import RefusedError
+from modules.etcdmanager.publish.concerns import dated, state_of
 from modules.etcdmanager.publish.conditions import (
     OBSERVER_ANNOTATION,
     PERIODS_UNTIL_STALE,
@@ -48,7 +51,7 @@ from modules.etcdmanager.publish.conditions import (
 from modules.etcdmanager.publish.gate_input import no_verdict, probed_at, verdict
 from modules.etcdmanager.publish.node_writer import NodeWriter
 from modules.etcdmanager.publish.report import Report, ReportContext, blind_report, report
-from modules.etcdmanager.publish.sharing import own_links
+from modules.etcdmanager.publish.sharing import fulfilled_removals, own_links, previous_report
 from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_data, stored_report
 
 _LIST_TIMEOUT = 2.0
@@ -130,6 +133,8 @@ class EtcdManager:
         """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
         self._earlier_removals: frozenset[str] = frozenset()
         """The Nodes whose removal was already requested in the previous probe."""
+        self._last_report: Report | None = None
+        """The latest report that this process has made or read."""
         self._term = 0
         """The Raft term in which this process last decided whether it acts."""
         self._leaderless_cycles = 0
@@ -205,7 +210,7 @@ class EtcdManager:
             if cycle.listed and self._is_leader():
                 await self._write(endpoint, cycle, result.evaluation, cluster_report, acts)
                 links = own_links(result.observed, self._executor.shared or {}, cycle.began, float(self.config.period))
-                await self._writer.store(endpoint, links)
+                await self._writer.store(endpoint, links | (fulfilled_removals(result.observed) if acts else {}))
         except (RequestTimeoutError, PeerFailedError) as error:
             self._report_failed_cycle(endpoint, f"a Kubernetes request failed: {error}")
 
@@ -216,7 +221,11 @@ class EtcdManager:
         """
         try:
             with anyio.fail_after(_LIST_TIMEOUT):
-                self._executor.adopt(await stored_data(endpoint, self.config.report))
+                data = await stored_data(endpoint, self.config.report)
+            self._executor.adopt(data)
+            stored = previous_report(data)
+            # A report that could not be written is newer than the stored one.
+            self._last_report = stored if stored and not self._writer.problem else self._last_report
             self._findings_error = ""
         except (UnavailableError, TimeoutError) as error:
             if self._executor.shared is None:
@@ -289,7 +298,7 @@ class EtcdManager:
         self._term = evaluation.facts.term
         # A job may still start on a report that counts the leaving voter. One period later, its Node shows that job.
         is_early = isinstance(evaluation.action, Remove) and evaluation.action.node not in self._earlier_removals
-        self._earlier_removals = removals
+        self._earlier_removals = removals | ({""} if probed.observed.removal_ids else set())
         if acts and not cycle.observing and not is_early:
             return await executor.act(probed, evaluation, problems, self._is_leader), acts
         return await executor.observe(probed, evaluation, problems), acts
@@ -316,15 +325,13 @@ class EtcdManager:
         self.gauges = gauges if cycle.listed else without_nodes(gauges)
         self._count(result)
 
-        cluster_report = report(result.observed, result.evaluation, self._context(cycle, result.problems))
+        cluster_report = self._dated(report(result.observed, result.evaluation, self._context(cycle, result.problems)))
         if cycle.listed:
             evaluated = verdict(cluster_report, config.node_selector)
             self._etcd_nodes = evaluated.nodes or ()
-            endpoint.publish(
-                no_verdict(self._findings_error, config.node_selector, evaluated.nodes)
-                if self._findings_error
-                else evaluated
-            )
+            if self._findings_error:
+                evaluated = no_verdict(self._findings_error, config.node_selector, evaluated.nodes)
+            self._publish(endpoint, evaluated, cluster_report)
 
         quorum_problems = (
             () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
@@ -341,6 +348,14 @@ class EtcdManager:
             )
         )
         return cluster_report
+
+    def _dated(self, latest: Report) -> Report:
+        self._last_report = dated(latest, self._last_report)
+        return self._last_report
+
+    def _publish(self, endpoint: Endpoint, evaluated: QuorumEvaluated, latest: Report) -> None:
+        turn = decode_turn((self._executor.shared or {}).get(TURN_KEY, ""))
+        endpoint.publish(msgspec.structs.replace(evaluated, state=state_of(latest, turn)))
 
     def _context(self, cycle: _Cycle, problems: tuple[str, ...] = ()) -> ReportContext:
         return ReportContext(
@@ -377,15 +392,15 @@ class EtcdManager:
         self.gauges = unreachable_values(self.gauges, self._outage_at)
         nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))
         why = error.reason if isinstance(error, RefusedError) else f"no etcd endpoint responds: {error.reason}"
-        endpoint.publish(no_verdict(why, self.config.node_selector, nodes if cycle.listed else None))
+        blind = self._dated(blind_report(why, nodes, self._context(cycle), self._executor.memory.findings))
+        self._publish(endpoint, no_verdict(why, self.config.node_selector, nodes if cycle.listed else None), blind)
 
         # First, the report. It is replaced at once, so that the quorum gate does not trust an older one. The new report
         # must carry the earlier findings on, so it is not written while they could not be read.
         has_no_peer_processes = not self.config.local_endpoint
         may_report = cycle.listed and self._is_leader() and not self._findings_error
         if may_report and (has_no_peer_processes or await self._must_replace_report(endpoint)):
-            standing = self._executor.memory.findings
-            await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle), standing))
+            await self._writer.report(endpoint, blind)
 
         # Second, the conditions. The problem may be local and brief, so they are marked stale only after three periods.
         is_outage_long = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)

@@ -1,5 +1,8 @@
 """The etcdmanager of a process without endpoints. It publishes the verdict of the stored report and needs no gRPC."""
 
+from msgspec.structs import replace
+
+from beehive.api.etcd import TURN_KEY, decode_turn
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Lagged
@@ -17,6 +20,7 @@ from beehive.messages.kubernetes import (
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.publish.concerns import state_of
 from modules.etcdmanager.publish.gate_input import decode, no_verdict, verdict
 from modules.etcdmanager.publish.report import Report
 
@@ -92,7 +96,8 @@ class ReportReader:
         selector = self._verdict.node_selector or {}
         nodes = self._verdict.nodes
         try:
-            report = await stored_report(endpoint, self._config.report)
+            data = await stored_data(endpoint, self._config.report)
+            report = decode(data, self._config.report)
         except (UnavailableError, RejectedError) as error:
             self._verdict = no_verdict(error.reason, selector, nodes)
             self._report = None
@@ -102,4 +107,5 @@ class ReportReader:
         # An unchanged report keeps its verdict, which depends on when the report was first read.
         elif report != self._report:
             self._verdict = verdict(report, self._config.node_selector, self._environment.now())
+        self._verdict = replace(self._verdict, state=state_of(report, decode_turn(data.get(TURN_KEY, ""))))
         self._report = report

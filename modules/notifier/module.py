@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from beehive.api.attention import Objects, Problem, Topic, find_problems
 from beehive.api.attention.jobs import is_orphan
-from beehive.api.attention.model import NODE, STATED
+from beehive.api.attention.model import ETCD, NODE, STATED
+from beehive.api.etcd import EtcdState
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
 from beehive.message import Lagged, Message
@@ -43,8 +44,6 @@ _PAUSE_PER_NODE = 0.001
 _SETTLING = 60.0
 """Seconds for which this process must have known a problem. After an outage, work looks stalled until it resumes."""
 _MEMORY = 3600.0
-_ETCD_PATIENCE = 600.0
-"""This is longer than the planned reboot of a member takes."""
 _CERTAIN = (Topic.ROLLBACK_FAILED, *STATED)
 """The problems whose messages need not wait."""
 _log = logging.getLogger("beehive.notifier")
@@ -73,8 +72,7 @@ class Notifier:
         self._config = config
         self._environment = environment
         self._loop = LeaderLoop(self._reconcile, _PERIOD)
-        self._quorum: QuorumEvaluated | None = None
-        self._spare_lost_at: float | None = None
+        self._etcd: EtcdState | None = None
         self._settled_at = 0.0
         """From when a problem's absence means its end. The agents must first reconnect to a new leader."""
         self._problems: Sequence[Problem] = ()
@@ -106,10 +104,8 @@ class Notifier:
             self._ended_jobs.add(event.job)
         if not isinstance(event, QuorumEvaluated):
             return bool(self._config.urls_file)
-        before = self._quorum
-        self._quorum = event
-        self._spare_lost_at = (self._spare_lost_at or self._environment.now()) if event.lacks_spare() else None
-        return before is None or before.critical_nodes != event.critical_nodes
+        self._etcd = event.state or self._etcd
+        return False
 
     async def _reconcile(self, is_stale: bool) -> bool:
         """Run one pass. Return False if it must be repeated."""
@@ -135,7 +131,7 @@ class Notifier:
         # A kind that may not be listed has no known objects, which does not mean that their problems have ended.
         is_complete = not any(listed.is_loading or listed.problem for listed in (rollouts, policies))
         deleted = self._ended_jobs.find_deleted(jobs.items, self._environment.now())
-        objects = replace(objects, has_all_owners=is_complete, deleted_jobs=deleted)
+        objects = replace(objects, has_all_owners=is_complete, deleted_jobs=deleted, etcd=self._etcd)
         self._loop.pause = _PAUSE + _PAUSE_PER_NODE * len(nodes)
         try:
             if self._config.urls_file:
@@ -174,7 +170,11 @@ class Notifier:
         self._first_seen = {key: at for key, at in self._first_seen.items() if key in current or now < at + _MEMORY}
         for key in current:
             self._first_seen.setdefault(key, now)
-        return [problem for key, problem in current.items() if now >= self._first_seen[key] + _SETTLING]
+        return [
+            problem
+            for key, problem in current.items()
+            if now >= self._first_seen[key] + max(_SETTLING, problem.quiet_seconds)
+        ]
 
     def _list_due(self, objects: Objects, lasting: Sequence[Problem], now: float) -> list[notices.Notice]:
         """Return the messages that the present state calls for, whether or not they have been sent."""
@@ -182,16 +182,13 @@ class Notifier:
         orphans = {job.metadata.uid for job in objects.jobs if is_orphan(job, objects)}
         certain = {problem for problem in self._problems if problem.topic in _CERTAIN and problem.uid not in orphans}
         certain.update(lasting)
-        due = [*notices.about_news(objects, self._problems, now), *notices.about_problems(self._problems, certain)]
-        if self._spare_lost_at is None or now >= self._spare_lost_at + _ETCD_PATIENCE:
-            due += notices.about_etcd(self._quorum)
-        return due
+        return [*notices.about_news(objects, self._problems, now), *notices.about_problems(self._problems, certain)]
 
     async def _mark(self, objects: Objects, lasting: Sequence[Problem], now: float) -> None:
         """Record the Events and write the conditions. The next pass repeats a write that fails."""
         for key in self._recorded.keys() - set(map(_identity, self._problems)):
             await self._endpoint.send(marks.end_event(self._recorded.pop(key), objects, self._problems))
-        unrecorded = [problem for problem in lasting if self._lacks_event(problem)]
+        unrecorded = [problem for problem in lasting if problem.kind != ETCD and self._lacks_event(problem)]
         unrecorded.sort(key=lambda problem: problem.kind == NODE)  # Many hosts must not delay the other Events.
         for problem in unrecorded[: metrics.MAX_NAMED]:
             await self._endpoint.send(marks.begin_event(problem))

@@ -18,10 +18,8 @@ from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
 from beehive.environment import parse_time
-from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import as_sentence, one_line, some
 
-ETCD_SUBJECT = "etcd/spare"
 HOSTS_SUBJECT = "hosts"
 NEWS_SECONDS = 86400.0
 """For how long a beginning or an end is worth a message."""
@@ -59,8 +57,6 @@ class Notice(NamedTuple):
     happened_at: float | None = None
     """When the news happened. A state that stands has no such time, and is news to whoever has not heard of it."""
     is_problem: bool = False
-    needs_predecessor: bool = False
-    """Whether it is news only to a receiver whose record has another occurrence."""
     revision: str = ""
     hosts: tuple[str, ...] = ()
     """A host that is new among these calls for another message too."""
@@ -218,18 +214,3 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         type=SUCCESS if has_completed and has_served and is_clean else WARNING,
         happened_at=parse_time(status.completion_time),
     )
-
-
-def about_etcd(quorum: QuorumEvaluated | None) -> Iterator[Notice]:
-    """Yield the message that says whether etcd can spare a member, if that is known."""
-    if quorum is None or not quorum.known or not quorum.voters:
-        return
-    command = "beehive etcd status"
-    if quorum.lacks_spare():
-        cause = f"The quorum needs {listed(list(quorum.critical_nodes))}. {quorum.reason}"
-        title = "etcd has lost its spare member"
-        may_never_have_had_one = quorum.voters < 3
-        yield Notice(ETCD_SUBJECT, "lost", title, cause, command, FAILURE, needs_predecessor=may_never_have_had_one)
-    else:
-        title = "etcd has regained its spare member"
-        yield Notice(ETCD_SUBJECT, "present", title, quorum.reason, command, SUCCESS, needs_predecessor=True)

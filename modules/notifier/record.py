@@ -8,7 +8,7 @@ from msgspec import Struct
 from beehive.api.attention import Problem
 from beehive.api.attention.model import MAX_HOSTS
 from beehive.api.warnings import listed
-from modules.notifier.notices import ETCD_SUBJECT, HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
+from modules.notifier.notices import HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
 
 CONFIG_MAP = "beehive-notifier"
 _FIRST_NEWS_SECONDS = 3600.0
@@ -51,12 +51,10 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
     def refresh(self, current: Sequence[Notice], now: float) -> None:
         """Note which messages still apply, and forget those that have not for a day."""
         for notice in current:
-            if notice.needs_predecessor:
-                self.sent.setdefault(notice.subject, Sent(notice.occurrence, int(now)))
             if sent := self.sent.get(notice.subject):
                 sent.refresh(notice, now)
         for subject, sent in list(self.sent.items()):
-            if now > sent.seen + NEWS_SECONDS and subject != ETCD_SUBJECT:
+            if now > sent.seen + NEWS_SECONDS:
                 del self.sent[subject]
 
     def lacks(self, notice: Notice) -> bool:

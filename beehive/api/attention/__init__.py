@@ -6,7 +6,7 @@ package therefore list explanations and no causes, and a wait that nobody has th
 
 from collections.abc import Iterator, Sequence
 
-from beehive.api.attention import hosts, jobs, policies, rollouts
+from beehive.api.attention import etcd, hosts, jobs, policies, rollouts
 from beehive.api.attention.model import NEEDS_ATTENTION, Objects, Problem, Severity, Topic, find_reported
 
 __all__ = ["NEEDS_ATTENTION", "Objects", "Problem", "Severity", "Topic", "find_problems", "list_reported"]
@@ -23,6 +23,8 @@ def list_reported(objects: Objects) -> list[Problem]:
 
 
 def _judge_all(objects: Objects, now: float, known: Sequence[Problem]) -> Iterator[Problem]:
+    if objects.etcd:
+        yield from etcd.judge(objects.etcd, objects.nodes, now)
     failures = hosts.find_failures(objects.jobs, objects.nodes)
     yield from hosts.judge(objects, known, now)
     yield from jobs.find_unconfirmed(objects, now)

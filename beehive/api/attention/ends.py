@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 
 from beehive.api.attention import hosts, jobs
-from beehive.api.attention.model import ABOUT_NO_REVISION, Objects, Problem, Topic, revision_of
+from beehive.api.attention.model import ABOUT_NO_REVISION, ETCD, Objects, Problem, Topic, revision_of
 from beehive.api.node import hold_of
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 
@@ -30,7 +30,9 @@ def end_of_hosts(names: Collection[str], objects: Objects, problems: Sequence[Pr
 
 
 def end_of_work(uid: str, topic: str, revision: str, objects: Objects, problems: Sequence[Problem]) -> End:
-    """Return how a problem of a job, rollout or policy has ended. `revision` is the problem's, or empty if unknown."""
+    """Return how a problem of some work or of etcd has ended. `revision` is the problem's, or empty if unknown."""
+    if uid == ETCD:
+        return End.REPLACED if any(problem.topic == Topic.ETCD_UNKNOWN for problem in problems) else End.RESOLVED
     work = next((work for work in objects.works if work.metadata.uid == uid), None)
     if work is None or work.metadata.deletion_timestamp:
         return End.DELETED

@@ -6,6 +6,7 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.etcd import EtcdState
 from beehive.api.kinds import reference
 from beehive.api.meta import Condition, condition
 from beehive.api.node import Node
@@ -19,6 +20,8 @@ from beehive.text import one_line
 NEEDS_ATTENTION = "NeedsAttention"
 """The type of the condition, and the reason of the Event."""
 NODE = "Node"
+ETCD = "Etcd"
+"""The kind and the UID in the problems of etcd, for which Kubernetes has no object."""
 PATIENCE = 600.0
 """Seconds for which work may stand still without an explanation."""
 MAX_HOSTS = 100
@@ -38,9 +41,16 @@ class Severity(StrEnum):
 class Topic(StrEnum):
     """What kind of problem it is, the worst first. It is the `reason` of the condition and of the metric."""
 
+    ETCD_UNHEALTHY = "EtcdUnhealthy"
     ROLLBACK_FAILED = "RollbackFailed"
     BROKEN = "Broken"
     LOST = "Lost"
+    ETCD_UNKNOWN = "EtcdUnknown"
+    ETCD_SPACE = "EtcdSpace"
+    ETCD_CERTIFICATE = "EtcdCertificate"
+    ETCD_TURN = "EtcdTurn"
+    ETCD_LEARNER = "EtcdLearner"
+    ETCD_REMOVAL = "EtcdRemoval"
     INVALID = "Invalid"
     FAILED = "Failed"
     RESTORED = "Restored"
@@ -48,6 +58,7 @@ class Topic(StrEnum):
     HOSTS_BEHIND = "HostsBehind"
     HOSTS_STUCK = "HostsStuck"
     HOSTS_AWAY = "HostsAway"
+    HOSTS_UNSTEADY = "HostsUnsteady"
     AWAITING_APPROVAL = "AwaitingApproval"
     AWAITING_CONFIRMATION = "AwaitingConfirmation"
     SOURCE_UNAVAILABLE = "SourceUnavailable"
@@ -69,6 +80,7 @@ _SUMMARIES = {
     Topic.HOSTS_BEHIND: "has left hosts behind",
     Topic.HOSTS_STUCK: "cannot reboot some hosts",
     Topic.HOSTS_AWAY: "waits for absent hosts",
+    Topic.HOSTS_UNSTEADY: "has made hosts unsteady",
     Topic.AWAITING_APPROVAL: "awaits approval",
     Topic.AWAITING_CONFIRMATION: "awaits confirmation",
     Topic.SOURCE_UNAVAILABLE: "cannot follow its releases",
@@ -89,6 +101,8 @@ class Objects(Struct, frozen=True, kw_only=True):
     """Whether the lists of rollouts and policies are complete."""
     deleted_jobs: Sequence[NodeUpgradeJob] = ()
     """Finished jobs that the caller has seen, and that no longer exist."""
+    etcd: EtcdState | None = None
+    """None leaves etcd out of the judgement."""
 
     @property
     def works(self) -> tuple[Work, ...]:
@@ -120,6 +134,8 @@ class Problem(Struct, frozen=True, kw_only=True):
     """The target whose health ends a host's problem, or None for the default one."""
     hosts: tuple[str, ...] = ()
     """The hosts that the problem of some work is about. It is told again when they gain one."""
+    quiet_seconds: float = 0.0
+    """For how long it is shown but sent to nobody, because it often ends by itself."""
 
     def with_hosts(self, names: Iterable[str]) -> "Problem":
         return replace(self, hosts=tuple(sorted(names)[:MAX_HOSTS]))
@@ -130,8 +146,8 @@ class Problem(Struct, frozen=True, kw_only=True):
 
     @property
     def severity(self) -> Severity:
-        """A host that is out of service is critical. Work that has stopped harms nothing yet."""
-        return Severity.CRITICAL if self.kind == NODE else Severity.WARNING
+        """A host or an etcd member that is out of service is critical. Work that has stopped harms nothing yet."""
+        return Severity.CRITICAL if self.kind == NODE or self.topic == Topic.ETCD_UNHEALTHY else Severity.WARNING
 
     @property
     def order(self) -> tuple[int, float, str, str]:

@@ -5,9 +5,12 @@ import re
 import msgspec
 from msgspec import Struct
 
+from beehive.api.attention import Objects, Problem, Topic, find_problems
+from beehive.api.etcd import TURN_KEY, Turn, decode_turn
 from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.etcd import QuorumEvaluated
+from beehive.text import as_sentence, some
 from beehive_cli.console.kube_client import reached
 from beehive_cli.console.output import table, wrapped
 from modules.clients.kube.client import Client
@@ -15,7 +18,8 @@ from modules.clients.kube.config import Config as ApiConfig
 from modules.clients.kube.responses import error_message, succeeded
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.probe.errors import RefusedError
-from modules.etcdmanager.publish.gate_input import decode, lifetime, no_verdict, verdict
+from modules.etcdmanager.publish.concerns import stale_after, state_of
+from modules.etcdmanager.publish.gate_input import decode, no_verdict, verdict
 from modules.etcdmanager.publish.report import MemberLine, Report
 from modules.etcdmanager.reader import NOBODY_PROBES
 
@@ -41,12 +45,44 @@ async def fetch(api: ApiConfig, where: str) -> Report:
 async def stored_report(client: Client, where: str) -> Report:
     """Read the report with an open client, and raise as `fetch` does."""
     _must_be_set(where)
-    reply = await client.get(_path(where))
+    reply = await client.get(path_of(where))
     if reply.status == 404:
         raise NoObserverError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
         raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
     return read(reply.body, where)
+
+
+async def stored_turn(client: Client, where: str) -> Turn | None:
+    """Return whose turn it is, for display. `stored_report` says why the ConfigMap cannot be read, if that is so."""
+    try:
+        return decode_turn((await stored_data(client, where)).get(TURN_KEY, ""))
+    except (RejectedError, UnavailableError):
+        return None
+
+
+async def stored_data(client: Client, where: str) -> dict[str, str]:
+    """Return the ConfigMap's data. Raise RejectedError or UnavailableError."""
+    _must_be_set(where)
+    reply = await client.get(path_of(where))
+    if not succeeded(reply):
+        raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
+    try:
+        return msgspec.json.decode(reply.body, type=_ConfigMap).data or {}
+    except msgspec.MsgspecError as error:
+        raise RejectedError(f"ConfigMap {where} cannot be read: {error}") from None
+
+
+def problems_of(report: Report | None, turn: Turn | None, now: float) -> list[Problem]:
+    """Return etcd's part of what needs a person."""
+    return find_problems(Objects(etcd=state_of(report, turn)), now)
+
+
+def describe_unobserved(control_planes: list[str]) -> str:
+    return (
+        f"nothing observes etcd on the control planes {some(control_planes)}: they restart one at a time, but even if "
+        "the member on another one is dead"
+    )
 
 
 def _must_be_set(where: str) -> None:
@@ -56,7 +92,7 @@ def _must_be_set(where: str) -> None:
         )
 
 
-def _path(where: str) -> str:
+def path_of(where: str) -> str:
     namespace, _, name = where.partition("/")
     return f"/api/v1/namespaces/{namespace}/configmaps/{name}"
 
@@ -83,7 +119,7 @@ async def stored_verdict(client: Client, config: Config, now: float) -> QuorumEv
     """Return the verdict that the controller would derive from the stored report, for `beehive job plan`."""
     selector = effective(config).node_selector
     where = config.report
-    reply = await client.get(_path(where)) if where else None
+    reply = await client.get(path_of(where)) if where else None
     if reply is None or reply.status == 404:
         return no_verdict(NOBODY_PROBES, selector, ())
     if not succeeded(reply):
@@ -128,9 +164,7 @@ def _since(timestamp: str, now: float) -> float:
 
 def stale(report: Report, now: float) -> str | None:
     """Return a warning if the report is too old to be trusted, otherwise None."""
-    is_of_first_release = report.nodes is None  # 0.1.0 wrote an unchanged report only at each heartbeat.
-    limit = report.heartbeat + 3 * report.period if is_of_first_release else lifetime(report)
-    if age(report, now) <= limit:
+    if age(report, now) <= stale_after(report):
         return None
     return (
         f"ObserverStale: this report is {format_age(age(report, now))} old; check that the cloud is running and can "
@@ -143,7 +177,7 @@ def healthy(report: Report, now: float) -> bool:
     return report.healthy and not stale(report, now)
 
 
-def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
+def lines(report: Report, now: float, screen: int | None = None, turn: Turn | None = None) -> list[str]:
     """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
     rows = [HEADER, *(_row(member, now) for member in report.members)]
     plain_rows = [list(map(_plain, row)) for row in rows]
@@ -153,7 +187,12 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     notes += [f"Warning: {warning}" for warning in (*report.warnings, *report.unobserved)]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
+    notes += map(_describe_problem, problems_of(report, turn, now))
     go_down_answer = report.may_go_down
+    if turn:
+        notes.append(f"Turn: {turn.describe()}, since {format_age(_since(turn.since, now))} ago.")
+        if verdict(report, {}).spares_healthy_voter:
+            go_down_answer = "No other, until that turn has ended."
     add_answer = "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
     # If etcd's state is unknown, both questions have the same answer. `may_go_down` already says "Unknown" with the
     # reason, whereas `add` would wrongly say "No".
@@ -165,6 +204,13 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     notes += [f"May a node go down now?  {go_down_answer}", f"May a member be added?   {add_answer}"]
     summary = wrapped([_plain(_summary(report, now))], screen, 10)
     return [*summary, *members, *wrapped([_plain(note) for note in notes], screen)]
+
+
+def _describe_problem(problem: Problem) -> str:
+    """Say what to do. The other lines already show the cause, except for the quota."""
+    cause = f" ({problem.cause})" if problem.topic == Topic.ETCD_SPACE else ""
+    command = f" Next: {problem.command}" if problem.topic == Topic.ETCD_TURN else ""
+    return f"Needs a person: {problem.title}{cause}. {as_sentence(problem.remedy)}{command}"
 
 
 def _plain(text: str) -> str:

@@ -1,30 +1,21 @@
 """The state of the whole fleet, which `beehive status` and the top of the fleet page show. No I/O is performed."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
 from typing import NamedTuple, TypedDict
 
-from beehive.api.attention import Objects, Severity, find_problems, list_reported
-from beehive.api.attention.model import NODE
+from beehive.api.attention import Objects, find_problems, list_reported
 from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
 from beehive.api.node import Node, version_of
 from beehive.api.version import all_numbers
 from beehive.environment import rfc3339
-from beehive_cli.console import etcd
 from beehive_cli.console.node.summary import NodeSummary
 from beehive_cli.console.output import relative
-from modules.etcdmanager.publish import conditions
-from modules.etcdmanager.publish.report import Report
 
 _MAX_VERSIONS = 8
 _MAX_TARGETS = 16
 _EXPIRY_WARNING_SECONDS = 30 * 86400
 _UNHEALTHY = (DEGRADED, UNHEALTHY, DOWN)
 _NO_INVENTORY = "No report from an agent"
-_ETCD_ADVICE = {
-    "NotAMember": ("it is an etcd Node, but no member of the etcd cluster", "join it again, or remove its etcd label"),
-    "Unhealthy": ("its etcd member is unhealthy", ""),
-}
 
 
 class SummarizedNode(NamedTuple):
@@ -65,34 +56,6 @@ def list_attention(objects: Objects, now: float, *, knows_nodes: bool) -> list[A
         )
         for problem in (find_problems(objects, now) if knows_nodes else list_reported(objects))
     ]
-
-
-def etcd_nodes_without_a_vote(nodes: Mapping[str, Node], report: Report | str, now: float) -> Iterator[AttentionItem]:
-    """Yield the etcd Nodes that have no member or an unhealthy one.
-
-    Learners are left out, because they are promoted without an operator. The observers' report is used while it is
-    current. Otherwise each Node's etcd condition is used, which K3s writes by itself.
-    """
-    if isinstance(report, str) or etcd.stale(report, now):
-        states = conditions.states({name: conditions.condition_of(node) for name, node in nodes.items()})
-        reasons = {name: state.reason for name, state in states.items()}
-    else:
-        reasons = {line.node: line.reason for line in report.members if line.node in nodes}
-    for name, reason in sorted(reasons.items()):
-        if reason in _ETCD_ADVICE:
-            cause, remedy = _ETCD_ADVICE[reason]
-            yield AttentionItem(
-                kind=NODE,
-                name=name,
-                state=reason,
-                severity=Severity.CRITICAL.value,
-                since=None,
-                title=f"Host {name} has no vote in etcd",
-                summary="has no vote in etcd",
-                cause=cause,
-                remedy=remedy,
-                command="beehive etcd status",
-            )
 
 
 def find_states(nodes: list[NodeSummary], failures: set[str], now: float) -> dict[str, set[str]]:

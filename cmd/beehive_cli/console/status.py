@@ -5,11 +5,13 @@ from collections.abc import Awaitable, Iterator, Sequence
 from typing import TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy, noderollout
 from beehive.api.attention import Objects
 from beehive.api.attention.hosts import find_failures
 from beehive.api.attention.jobs import has_ended, is_orphan, owner_uid
+from beehive.api.etcd import Turn
 from beehive.api.kinds import KINDS, UPGRADES, reference
 from beehive.api.waits import WaitCode, WaitStatus, waits_of
 from beehive.errors import BeehiveError
@@ -24,6 +26,7 @@ from beehive_cli.console.rollout.client import ROLLOUTS, Rollouts
 from beehive_cli.console.view import change_of, phase_of
 from beehive_cli.console.waits import describe_waits
 from modules.clients.kube.client import Client
+from modules.etcdmanager.publish.concerns import state_of
 from modules.etcdmanager.publish.report import Report
 
 T = TypeVar("T")
@@ -110,16 +113,16 @@ async def read_report(client: Client, where: str) -> Report | str:
         return f"Unknown, because {error}"
 
 
-def summarize(objects: Objects, unreadable: dict[str, str], report: Report | str, now: float) -> FleetStatus:
+def summarize(
+    objects: Objects, unreadable: dict[str, str], report: Report | str, now: float, turn: Turn | None = None
+) -> FleetStatus:
+    objects = replace(objects, etcd=state_of(None if isinstance(report, str) else report, turn))
     knows_nodes = "Node" not in unreadable
     nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
     failed = {result.entry.node_name for result in find_failures(objects.jobs, objects.nodes)}
     states = fleet.find_states([node.summary for node in nodes], failed, now)
     return FleetStatus(
-        attention=[
-            *fleet.list_attention(objects, now, knows_nodes=knows_nodes),
-            *fleet.etcd_nodes_without_a_vote(objects.nodes, report, now),
-        ],
+        attention=fleet.list_attention(objects, now, knows_nodes=knows_nodes),
         unreadable=unreadable,
         work=list(_list_work(objects)),
         nodes={"all": len(nodes), **{state: len(names) for state, names in states.items()}} if knows_nodes else None,

@@ -8,6 +8,7 @@ import anyio
 from anyio.abc import TaskGroup
 from msgspec import Struct
 
+from beehive.api.etcd import Turn
 from beehive.api.kinds import OPTIONAL_KINDS, reference
 from beehive.api.node import Node
 from beehive.api.noderebootpolicy import NodeRebootPolicy
@@ -46,6 +47,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     policies: Mapping[str, NodeRebootPolicy] = {}
     etcd: Report | str = "The report has not been read yet."
     """The etcd report, or why there is none."""
+    etcd_turn: Turn | None = None
     etcd_is_off: bool = False
     """Whether the reason is that no observer runs."""
     unreadable: Mapping[str, str] = {}
@@ -83,6 +85,7 @@ class ClusterView:
         """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
         self._etcd = Snapshot().etcd
         self._etcd_is_off = False
+        self._etcd_turn: Turn | None = None
         self._outage = ""
         self._responded_at = ""
         self._snapshot: Snapshot | None = None
@@ -138,6 +141,7 @@ class ClusterView:
             rollouts=self._objects(ROLLOUTS),
             policies=self._objects(REBOOT_POLICIES),
             etcd=self._etcd,
+            etcd_turn=self._etcd_turn,
             etcd_is_off=self._etcd_is_off,
             unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
             loading=frozenset(readable - self._listed.keys()),
@@ -187,7 +191,9 @@ class ClusterView:
             is_off = isinstance(error, etcd.NoObserverError)
             keeps_last_report = isinstance(error, UnavailableError) and isinstance(self._etcd, Report)
             report = self._etcd if keeps_last_report else str(error)
-        if report != self._etcd:
+        turn = await etcd.stored_turn(self._client, self._report_location)
+        if report != self._etcd or turn != self._etcd_turn:
+            self._etcd_turn = turn
             self._etcd = report
             self._etcd_is_off = is_off
             self._notify()

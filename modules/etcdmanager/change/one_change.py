@@ -21,7 +21,7 @@ from modules.etcdmanager.decide.next_change import Action, Evict, MoveLeader, Pr
 from modules.etcdmanager.decide.voter_checks import DATA
 from modules.etcdmanager.probe.client import EtcdClient, ProbeResult
 from modules.etcdmanager.probe.snapshot import ClusterSnapshot, probe_problem
-from modules.etcdmanager.publish.sharing import stored_findings, with_shared_links
+from modules.etcdmanager.publish.sharing import requested_removals, stored_findings, with_shared_links
 
 _MAX_PROBES_AFTER_PROMOTION = 10
 
@@ -87,7 +87,9 @@ class Executor:
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
         now = self._environment.now()
         listing = probed.listing
-        probed = ProbeResult(msgspec.structs.replace(probed.observed, nodes_in_jobs=self.nodes_in_jobs), listing)
+        requested = requested_removals(self.shared or {})
+        observed = msgspec.structs.replace(probed.observed, nodes_in_jobs=self.nodes_in_jobs, removal_ids=requested)
+        probed = ProbeResult(observed, listing)
         # With one process on each server, add what the others have stored about their own members' links.
         if self._config.local_endpoint:
             probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)
@@ -184,6 +186,6 @@ def describe_action(action: Action) -> str:
         case Evict(name=name):
             return f"remove learner {name}, which made no progress"
         case Remove(name=name):
-            return f"remove member {name}, as requested on its Node"
+            return f"remove member {name}, as requested"
         case MoveLeader(name=name):
             return f"transfer leadership to {name}, so that the current leader can be removed"

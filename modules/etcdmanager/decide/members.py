@@ -66,6 +66,8 @@ class Memory(Struct, frozen=True):
     findings: tuple[Standing, ...] = ()
     ids: Mapping[str, int] = {}
     """The ID that was last listed under each name whose removal is requested."""
+    disputed: frozenset[int] = frozenset()
+    """The members that disagreed with the member list about their role in the last cycle."""
 
 
 class Evaluation(Struct, frozen=True):
@@ -125,6 +127,7 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
         term=known.term if known.leader else before.term,
         findings=standing,
         ids=ids,
+        disputed=frozenset(member.id for member in observed.members if _disputes_role(member, observed)),
     )
     quorum_state = quorum(observed, known, voter_findings, frozenset(before.silent))
     return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, voter_findings)
@@ -187,11 +190,18 @@ def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, las
             return last
         return MemberState("False", "Unhealthy", problem)
     probe = observed.probes[member.id]
-    if probe.is_learner != member.is_learner:
+    if _disputes_role(member, observed):
+        # The two are read one after the other, so a promotion in between looks like this once.
+        if last and last.reason != MISMATCH and member.id not in before.disputed:
+            return LEARNER
         listed, reported = ("learner", "voter") if member.is_learner else ("voter", "learner")
         return _mismatch(f"the member list shows a {listed}, but the member reports that it is a {reported}")
     errors = own_errors(member.id, probe.errors)
     return MemberState("False", "Unhealthy", f"etcd member has status errors: {','.join(errors)}") if errors else role
+
+
+def _disputes_role(member: Member, observed: ClusterSnapshot) -> bool:
+    return not probe_problem(member, observed) and observed.probes[member.id].is_learner != member.is_learner
 
 
 def _mismatch(message: str) -> MemberState:

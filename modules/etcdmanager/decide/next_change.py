@@ -28,7 +28,7 @@ class Evict(Struct, frozen=True, tag=True):
 
 
 class Remove(Struct, frozen=True, tag=True):
-    """The action of removing a member, as requested by an annotation on its Node."""
+    """The action of removing a member, as requested by an annotation on its Node or by `beehive etcd remove`."""
 
     id: int
     name: str
@@ -47,13 +47,15 @@ Action: TypeAlias = Promote | Evict | Remove | MoveLeader
 
 
 class RemovalPlan(Struct, frozen=True):
-    """The evaluation of the removals that Node annotations request."""
+    """The evaluation of the requested removals."""
 
     action: Action | None
     refused: dict[str, str]
     """Why the member is not removed now, by Node name."""
     fulfilled: dict[str, str]
     """The name of the member that has left the member list, by Node name."""
+    refused_ids: dict[int, str] = {}
+    """Like `refused`, for the requests that name a member ID."""
 
 
 def choose_action(
@@ -79,7 +81,8 @@ def choose_action(
     learners = [member for member in observed.members if member.is_learner]
     names_to_remove = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
     for learner in learners:
-        if learner.name not in names_to_remove and not why_not_promoted(learner, observed, known, limits):
+        is_leaving = learner.name in names_to_remove or learner.id in observed.removal_ids
+        if not is_leaving and not why_not_promoted(learner, observed, known, limits):
             return Promote(learner.id, label(learner)), plan
     for learner in learners:
         if not why_not_evicted(learner, observed, known, clocks[learner.id], now, limits):
@@ -116,7 +119,21 @@ def evaluate_removals(observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
             action, why = _removal(members[0], node, observed, known)
             if why:
                 refused[node] = why
-    return RemovalPlan(action, refused, fulfilled)
+    return _with_id_requests(RemovalPlan(action, refused, fulfilled), observed, known)
+
+
+def _with_id_requests(plan: RemovalPlan, observed: ClusterSnapshot, known: Facts) -> RemovalPlan:
+    action = plan.action
+    refused = {}
+    for member in observed.members:
+        if member.id not in observed.removal_ids:
+            continue
+        why = why_not_remove(member, observed, known)
+        if not why and action is None:
+            action, why = _removal(member, "", observed, known)
+        if why:
+            refused[member.id] = why
+    return RemovalPlan(action, plan.refused, plan.fulfilled, refused)
 
 
 def _why_maybe_listed(name: str, observed: ClusterSnapshot, known: Facts) -> str | None:
@@ -138,7 +155,7 @@ def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts)
     The leader is not removed directly. Its leadership first moves to the healthy voter that has applied the most.
     """
     if member.id != known.leader:
-        return Remove(member.id, member.name, node), ""
+        return Remove(member.id, label(member), node), ""
     successors = [voter for voter in known.voters if voter.id != member.id and state_of(voter, observed) == ANSWERED]
     successors = [voter for voter in successors if voter.id not in known.doubtful]
     if not successors:

@@ -169,7 +169,7 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
     probe = observed.probes[member.id]
     namesakes = sum(listed.name == member.name for listed in observed.members)
     nodes = nodes_of(observed).get(member.name, ())
-    if namesakes > 1 or len(nodes) > 1 or observed.removals.intersection(nodes):
+    if namesakes > 1 or len(nodes) > 1 or observed.removals.intersection(nodes) or member.id in observed.removal_ids:
         return False
     return bool(probe.leader) and not (probe.is_learner or own_errors(member.id, probe.errors))
 

@@ -11,6 +11,7 @@ from typing import Any
 import anyio
 from aetcd import rpc
 from anyio.abc import TaskGroup
+from google.protobuf.unknown_fields import UnknownFieldSet  # type: ignore[import-untyped]
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -307,6 +308,7 @@ class EtcdClient:
             index=response.raftIndex,
             applied=response.raftAppliedIndex,
             db_size=response.dbSize,
+            quota=_quota_in(response),
             db_in_use=response.dbSizeInUse,
             version=response.version,
             url=url,
@@ -387,3 +389,9 @@ def _members(response: Any) -> tuple[Member, ...]:
 
 def _urls(members: Iterable[Member]) -> list[str]:
     return [url for member in members for url in member.client_urls]
+
+
+def _quota_in(response: rpc.StatusResponse) -> int:
+    """Return `dbSizeQuota`, or 0. It is field 12, a signed number, and aetcd's definitions are older than that."""
+    values = (field.data for field in UnknownFieldSet(response) if field.field_number == 12)
+    return next((value for value in values if isinstance(value, int) and value < 2**63), 0)

@@ -45,6 +45,7 @@ class Metrics(Struct, frozen=True):
     """The revision of its last compaction, or 0."""
     started: float
     is_learner: bool = False
+    quota: int = 0
 
 
 class Flags(Struct, frozen=True):
@@ -132,6 +133,7 @@ async def metrics(url: str, config: Config, seconds: float) -> Metrics:
             compacted=max(0, value(b"etcd_debugging_mvcc_compact_revision")),
             started=value(b"process_start_time_seconds"),
             is_learner=bool(value(b"etcd_server_is_learner")),
+            quota=value(b"etcd_server_quota_backend_bytes"),
         )
     except (IndexError, ValueError, OverflowError):
         raise UnavailableError(f"{url}/metrics does not show the metrics of an etcd member") from None

@@ -112,6 +112,7 @@ class Inspector:
                 links=links[member_id],
                 is_local=reading.is_local,
                 is_learner=bool(reading.metrics and reading.metrics.is_learner),
+                quota=reading.metrics.quota if reading.metrics else 0,
             )
         return replace(observed, inspections=inspections, why_not_compared=compared.problem)
 

@@ -56,6 +56,8 @@ class Probe(Struct, frozen=True):
     url: str = ""
     """The client URL that responded."""
     timed_out: bool = False
+    quota: int = 0
+    """The size in bytes at which it takes no more writes. It is 0 before etcd 3.6."""
 
 
 class Validity(Struct, frozen=True, order=True):
@@ -109,6 +111,8 @@ class Inspection(Struct, frozen=True):
     """Whether it runs on this observer's server, and no other observer can read its metrics."""
     is_learner: bool = False
     """Whether its metrics show a learner. `member update` can turn one into a voter in the list and `Status` only."""
+    quota: int = 0
+    """As in `Probe`, but from its metrics."""
 
 
 class Progress(Struct, frozen=True):
@@ -148,6 +152,8 @@ class ClusterSnapshot(Struct, frozen=True):
     """Why the members' data could not be compared."""
     nodes_in_jobs: frozenset[str] = frozenset()
     """The Nodes on which a job is in progress, so that their members may stop at any moment."""
+    removal_ids: frozenset[int] = frozenset()
+    """The members whose removal `beehive etcd remove` has requested."""
 
 
 class Facts(Struct, frozen=True):
@@ -278,6 +284,14 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
 def _parse_alarm(text: str) -> Alarm | None:
     match = _ALARM.fullmatch(text)
     return Alarm(match["kind"], int(match["member"] or 0)) if match else None
+
+
+def quota_of(member: Member, observed: ClusterSnapshot) -> int | None:
+    """Return the quota of the member's database in bytes, or None if it is unknown or turned off."""
+    if probe_problem(member, observed):
+        return None
+    quota = observed.probes[member.id].quota or observed.inspections.get(member.id, Inspection()).quota
+    return quota if quota > 0 else None
 
 
 def version_numbers(version: str) -> tuple[int, ...]:

@@ -7,7 +7,16 @@ from modules.etcdmanager.decide.learners import LearnerLimits, lag, why_not_evic
 from modules.etcdmanager.decide.members import NOT_A_MEMBER, Evaluation
 from modules.etcdmanager.decide.quorum import nodes_of, orphans, why_not_remove
 from modules.etcdmanager.decide.voter_checks import Standing, expiry_warnings, link_warnings
-from modules.etcdmanager.probe.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, probe_problem, state_of
+from modules.etcdmanager.probe.snapshot import (
+    ANSWERED,
+    ClusterSnapshot,
+    Member,
+    alarms,
+    label,
+    probe_problem,
+    quota_of,
+    state_of,
+)
 
 KEY = "report.json"
 """The report's key in the ConfigMap's data."""
@@ -37,6 +46,10 @@ class MemberLine(Struct, frozen=True, rename="camel"):
     may_go_down: str = ""
     is_doubtful: bool = False
     """Whether it does not count towards the quorum for the reason in `why`, whatever its condition says."""
+    quota: int | None = None
+    """The database size in bytes at which etcd takes no more writes."""
+    is_leaving: bool = False
+    """Whether its removal has been requested."""
 
     def is_unjoined_node(self) -> bool:
         """Return whether this line is about an etcd Node for which the cluster has no member."""
@@ -83,6 +96,8 @@ class Report(Struct, frozen=True, rename="camel"):
     """The checks that this deployment cannot make."""
     findings: tuple[Standing, ...] = ()
     """The findings that the next observer must keep until it has made their checks."""
+    first_seen: dict[str, str] = {}
+    """When each of the concerns in `concerns.py` was first reported."""
 
 
 class ReportContext(Struct, frozen=True):
@@ -134,7 +149,12 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
     known = {member.name for member in observed.members}
     lines += [
         MemberLine(
-            node, name if name and node not in context.removed else "-", "", "-", *_member_state(evaluation, node)
+            node,
+            name if name and node not in context.removed else "-",
+            "",
+            "-",
+            *_member_state(evaluation, node),
+            is_leaving=node in observed.removals,
         )
         for node, name in observed.nodes.items()
         if not name or name not in known
@@ -234,6 +254,8 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
         may_be_removed=why_not_remove(member, observed, evaluation.facts) or "yes",
         may_go_down="no" if member.id in evaluation.quorum.critical_members else "yes",
         is_doubtful=member.id in evaluation.findings,
+        quota=quota_of(member, observed),
+        is_leaving=node in observed.removals or member.id in observed.removal_ids,
     )
 
 
@@ -245,7 +267,7 @@ def _describe_problem(
     The first of these that applies is shown: a refused removal, a finding, a failed probe, what a learner is waiting
     for, the lack of a Node, and the message of the Node's condition.
     """
-    if refused := evaluation.removals.refused.get(node):
+    if refused := evaluation.removals.refused.get(node) or evaluation.removals.refused_ids.get(member.id):
         return f"not removed: {refused}"
     if finding := evaluation.findings.get(member.id):
         return f"{finding.text} ({finding.figures})" if finding.figures else finding.text

@@ -1,10 +1,12 @@
 """What observers learn from each other through the report's ConfigMap. No I/O is performed.
 
 The report has the findings that stand. Where only a server's own observer can read its member's metrics, as on K3s,
-each one also stores the state of that member's links under a key of its own.
+each one also stores the state of that member's links under a key of its own. `beehive etcd remove` leaves its
+requests there too.
 """
 
 import contextlib
+import re
 from collections.abc import Mapping
 
 import msgspec
@@ -15,8 +17,10 @@ from beehive.errors import RejectedError
 from modules.etcdmanager.decide.voter_checks import Standing
 from modules.etcdmanager.probe.snapshot import ClusterSnapshot, Inspection, Links
 from modules.etcdmanager.publish.gate_input import decode
+from modules.etcdmanager.publish.report import Report
 
 _PREFIX = "links-"
+_REMOVAL = re.compile(r"remove-([1-9a-f][0-9a-f]{0,15})")
 _SLACK = 10.0
 """Seconds that a cycle may take in addition to its period."""
 _ABSENT = "the observer on its server has not reported"
@@ -32,12 +36,31 @@ class _Record(Struct, frozen=True):
     connected: frozenset[int] | None
 
 
+def previous_report(data: Mapping[str, str]) -> Report | None:
+    """Return the report in the ConfigMap's data, if it is valid."""
+    with contextlib.suppress(RejectedError):  # The next report replaces an invalid one.
+        return decode(data, "")
+    return None
+
+
 def stored_findings(data: Mapping[str, str]) -> tuple[Standing, ...]:
     """Return the findings of the report in the ConfigMap's data."""
-    with contextlib.suppress(RejectedError):  # The next report replaces an invalid one.
-        if report := decode(data, ""):
-            return report.findings
-    return ()
+    report = previous_report(data)
+    return report.findings if report else ()
+
+
+def removal_key(member_id: int) -> str:
+    return f"remove-{member_id:x}"
+
+
+def requested_removals(data: Mapping[str, str]) -> frozenset[int]:
+    return frozenset(int(match[1], 16) for key in data if (match := _REMOVAL.fullmatch(key)))
+
+
+def fulfilled_removals(observed: ClusterSnapshot) -> dict[str, str | None]:
+    """Return the keys to delete, because a confirmed member list lacks their members."""
+    gone = observed.removal_ids - {member.id for member in observed.members}
+    return dict.fromkeys(map(removal_key, gone)) if observed.fenced else {}
 
 
 def own_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float, period: float) -> dict[str, str | None]:

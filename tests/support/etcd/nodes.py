@@ -40,6 +40,8 @@ class FakeInformer:
         self.nodes = {one.metadata.name: one for one in nodes}
         self.report: Report | None = None
         self.reports = 0
+        self.data: dict[str, str] = {}
+        """The other keys of the report's ConfigMap."""
         self.refuses: Callable[[PatchNodeCondition], WriteResult | None] = lambda _: None
         self.no_config_map = False
 
@@ -48,7 +50,10 @@ class FakeInformer:
         peers.answer(PatchNodeCondition, self._condition)
         peers.answer(PatchNode, self._patch)
         peers.answer(PatchObject, self._object)
-        peers.answer(GetConfigMap, lambda _: {KEY: msgspec.json.encode(self.report).decode()} if self.report else {})
+        peers.answer(GetConfigMap, self._config_map)
+
+    def _config_map(self, _: GetConfigMap) -> dict[str, str]:
+        return self.data | ({KEY: msgspec.json.encode(self.report).decode()} if self.report else {})
 
     def condition(self, name: str) -> NodeCondition:
         (found,) = (one for one in self.nodes[name].status.conditions or () if one.type == "EtcdIsVoter")
@@ -83,6 +88,8 @@ class FakeInformer:
         assert patch.path == "/api/v1/namespaces/kubeedge/configmaps/beehive-etcd"
         if self.no_config_map:
             return NotFound()
-        self.report = msgspec.json.decode(patch.patch["data"][KEY], type=Report)
-        self.reports += 1
+        self.data = {key: value for key, value in (self.data | patch.patch["data"]).items() if value is not None}
+        if KEY in self.data:
+            self.report = msgspec.json.decode(self.data.pop(KEY), type=Report)
+            self.reports += 1
         return Patched()

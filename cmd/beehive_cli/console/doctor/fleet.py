@@ -7,8 +7,10 @@ from typing import NamedTuple
 import msgspec
 
 from beehive.api import noderollout
+from beehive.api.attention import Topic
+from beehive.api.etcd import TURN_KEY, Turn, decode_turn
 from beehive.api.inventory import connection_of, inventory_of, is_connected
-from beehive.api.node import Node
+from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
@@ -24,9 +26,7 @@ from modules.taskmanager.codes import clean_version
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
 _MAX_REASONS = 5
-_RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
 _ETCD_STATUS = "beehive etcd status"
-_ETCD_LABEL = "node-role.kubernetes.io/etcd"
 
 
 async def agents(cluster: Cluster, check: Check) -> list[Finding]:
@@ -181,30 +181,42 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
 
     namespace, _, name = config.report.partition("/")
     stored = await cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}") if name else None
+    turn = decode_turn(((stored or {}).get("data") or {}).get(TURN_KEY, ""))
+    findings += _of_problems(check, None, turn, cluster.now)
     try:
         report = etcd_report.read(msgspec.json.encode(stored or {}), config.report)
     except RejectedError as error:
         expects_observers = has_pods or config.endpoints
         if isinstance(error, etcd_report.NoObserverError) and not expects_observers:
-            return [await _without_observers(cluster, check)]
+            return [*findings, await _without_observers(cluster, check)]
         return [*findings, check.error(error.reason, fix)]
     if stale := etcd_report.stale(report, cluster.now):
         return [*findings, check.error(stale, fix)]
-    return [*findings, *_of_report(check, report)]
+    return [*findings, *_of_problems(check, report, None, cluster.now), *_of_report(check, report)]
 
 
 async def _without_observers(cluster: Cluster, check: Check) -> Finding:
-    nodes = await cluster.items(NODES, Node)
-    names = [node.metadata.name for node in nodes if (node.metadata.labels or {}).get(_ETCD_LABEL) == "true"]
+    nodes = list(await cluster.items(NODES, Node))
+    names = [node.metadata.name for node in nodes if is_etcd(node)]
+    servers = [node.metadata.name for node in nodes if CONTROL_PLANE_LABEL in (node.metadata.labels or {})]
+    if len(servers) > 1 and not names:
+        return check.warning(etcd_report.describe_unobserved(servers), cluster.helm("etcd.distribution=kubeadm"))
     if not names:
         return check.ok("no Node is labelled as an etcd member, and nothing observes etcd")
     text = f"nothing observes etcd, so no job can upgrade {some(names)}; name k3s, rke2 or kubeadm"
     return check.warning(text, cluster.helm("etcd.distribution=k3s"))
 
 
+def _of_problems(check: Check, report: Report | None, turn: Turn | None, now: float) -> Iterator[Finding]:
+    """Yield what needs a person, except for the members' states, which `_of_report` shows without any patience."""
+    for problem in etcd_report.problems_of(report, turn, now):
+        if problem.topic not in (Topic.ETCD_UNHEALTHY, Topic.ETCD_UNKNOWN, Topic.ETCD_LEARNER):
+            fix = problem.remedy if problem.command == _ETCD_STATUS else f"{problem.remedy}: {problem.command}"
+            yield check.warning(f"{problem.title}: {problem.cause}", fix)
+
+
 def _of_report(check: Check, report: Report) -> Iterator[Finding]:
     """Yield the findings of a current report."""
-    yield from (check.warning(warning, _RENEW) for warning in report.warnings)
     yield from (check.warning(warning, _ETCD_STATUS) for warning in report.unobserved)
     for line in report.members:
         if line.role == "learner":

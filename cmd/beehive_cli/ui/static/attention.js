@@ -14,7 +14,7 @@ export function drawAttention(items = []) {
   const unnamed = new Set(items.filter(({ severity }) => severity === "critical").slice(MAX_NODES));
   const drawItem = (item) => h("li", {},
     h("span", {}, attentionBadge(item)),
-    h("b", {}, NOUNS[item.view], link(item.view, item.name)),
+    h("b", {}, item.view === "etcd" ? h("a", { href: "/etcd" }, "etcd") : [NOUNS[item.view], link(item.view, item.name)]),
     h("span", {}, prose(item.text),
       item.command && h("small", {}, item.since && ["It began ", time(item.since), ". "], "Next: ", h("code", {}, item.command))));
   return items.length > 0 && card("Needs attention",

@@ -2,13 +2,14 @@
 
 from beehive.api import noderebootpolicy, noderollout
 from beehive.api.attention import Objects
-from beehive.api.attention.model import NODE
+from beehive.api.attention.model import ETCD, NODE
 from beehive.api.kinds import reference
 from beehive.text import as_sentence
 from beehive_cli.console.fleet import AttentionItem, list_attention
 from beehive_cli.ui.cluster import Snapshot
+from modules.etcdmanager.publish.concerns import state_of
 
-_VIEWS = {NODE: "nodes", noderollout.KIND: "rollouts", noderebootpolicy.KIND: "policies"}
+_VIEWS = {NODE: "nodes", ETCD: "etcd", noderollout.KIND: "rollouts", noderebootpolicy.KIND: "policies"}
 
 
 def list_items(snapshot: Snapshot, now: float) -> list[dict[str, str | None]]:
@@ -18,6 +19,7 @@ def list_items(snapshot: Snapshot, now: float) -> list[dict[str, str | None]]:
         jobs=list(snapshot.all_jobs().values()),
         rollouts=list(snapshot.rollouts.values()),
         policies=list(snapshot.policies.values()),
+        etcd=state_of(None if isinstance(snapshot.etcd, str) else snapshot.etcd, snapshot.etcd_turn),
     )
     knows_nodes = "Nodes" not in snapshot.loading and "Nodes" not in snapshot.unreadable
     references = {(job.kind, job.metadata.name): reference(job) for job in objects.jobs}

@@ -11,12 +11,12 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive.api.selection import matches
 from beehive.api.version import all_numbers
-from beehive_cli.console.fleet import SummarizedNode, count_versions, etcd_nodes_without_a_vote, find_states
+from beehive_cli.console.fleet import SummarizedNode, count_versions, find_states
 from beehive_cli.console.job import build
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
-from beehive_cli.ui.views.attention import as_shown, list_items
+from beehive_cli.ui.views.attention import list_items
 
 PAGE_SIZE = 50
 _MAX_PAGE_DIGITS = 9
@@ -61,10 +61,7 @@ class Fleet:
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
-            "attention": [
-                *list_items(snapshot, now),
-                *map(as_shown, etcd_nodes_without_a_vote(snapshot.nodes, snapshot.etcd, now)),
-            ],
+            "attention": list_items(snapshot, now),
             "counts": counts,
             "versions": [{"target": target, "versions": rows} for target, rows in count_versions(selected).items()],
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},

@@ -18,7 +18,7 @@ from tests.support.etcd.members import NOW
 SERVER = {"metadata": {"name": "server-1", "labels": {"node-role.kubernetes.io/etcd": "true"}}}
 
 
-def examine(report, now=NOW, index=-1):
+def examine(report, now=NOW, index=-1, nodes=(SERVER,)):
     async def get(path):
         if "/configmaps/" not in path:
             return Reply(404, b"{}")
@@ -26,7 +26,7 @@ def examine(report, now=NOW, index=-1):
         return Reply(200, msgspec.json.encode({"data": data}))
 
     async def list_(path, *_):
-        return Reply(200, msgspec.json.encode({"items": [SERVER] if path.endswith("/nodes") else []}))
+        return Reply(200, msgspec.json.encode({"items": nodes if path.endswith("/nodes") else []}))
 
     cluster = Cluster(SimpleNamespace(get=get, list=list_), "kubeedge", {"etcdmanager": Config()}, "1.0.0", now)
     return anyio.run(fleet.etcd, cluster, Check("etcd"))[index]
@@ -60,3 +60,16 @@ def test_learner_is_a_warning():
     finding = examine(replace(report, members=(*report.members, learner)), index=0)
     assert finding.level == "warning"
     assert finding.message.startswith("m-4 is a learner")
+
+
+def test_several_control_planes_without_an_observer_are_a_warning():
+    nodes = [
+        {"metadata": {"name": name, "uid": name, "labels": {"node-role.kubernetes.io/control-plane": ""}}}
+        for name in "ab"
+    ]
+
+    finding = examine(None, nodes=nodes)
+
+    assert finding.level == "warning"
+    assert "etcd.distribution=kubeadm" in finding.fix
+    assert examine(None, nodes=nodes[:1]).level == "ok"

@@ -61,6 +61,7 @@ def test_unhealthy_cluster_output() -> None:
     assert output[8:] == [
         "Alarm: NOSPACE of 4d, a removed member; it remains until disarmed",
         "Error: nonsense: nonsense is not a client URL of etcd",
+        "Needs a person: etcd is not healthy. Repair the cause; for a server that is lost, use beehive etcd remove.",
         "May a node go down now?  No: etcd takes no writes while the alarm NOSPACE is raised.",
         "May a member be added?   No: m-4 is still a learner; members join one at a time.",
     ]

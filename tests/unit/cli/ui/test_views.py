@@ -159,7 +159,8 @@ def test_etcd_node_that_is_no_member_needs_attention():
     assert Fleet()(snapshot, {}, NOW)["attention"] == []
     snapshot = replace(snapshot, etcd=replace(report, members=(*report.members, stray)))
     (item,) = Fleet()(snapshot, {}, NOW)["attention"]
-    assert (item["view"], item["name"], item["state"]) == ("nodes", "server-9", "NotAMember")
+    assert item["view"] == "etcd"
+    assert "server-9: it is not a member" in item["text"]
 
 
 @pytest.mark.parametrize(("reason", "count"), [("NotAMember", 1), ("Unhealthy", 1), ("MemberIsLearner", 0)])

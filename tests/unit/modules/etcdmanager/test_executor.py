@@ -176,9 +176,7 @@ class TestOpenOutcome:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             await asyncio.sleep(15)
             assert side.report is not None
-            assert side.report.problems == (
-                "remove member m-3, as requested on its Node: unknown: did not respond in 5 s",
-            )
+            assert side.report.problems == ("remove member m-3, as requested: unknown: did not respond in 5 s",)
             await asyncio.sleep(15)
             assert cluster.actions == [Remove(3, "m-3", "server-3")] * 2
 

@@ -4,7 +4,6 @@ import pytest
 
 from modules.etcdmanager.publish.gate_input import verdict
 from modules.etcdmanager.publish.report import ReportContext, report
-from modules.notifier.notices import about_etcd
 from tests.support.etcd.members import NODES, NOW, answer, evaluated, member, observed
 
 
@@ -31,6 +30,5 @@ def test_one_doubtful_voter_costs_the_spare_only_below_five(voters, is_lost):
     probes = {number: answer(number) for number in numbers} | {3: answer(3, leads=0)}
     nodes = {f"server-{number}": f"m-{number}" for number in numbers}
     result = verdict_of(observed(tuple(map(member, numbers)), probes, nodes))
-    (notice,) = about_etcd(result)
-    assert ("lost" in notice.title) == is_lost
+    assert result.spares_healthy_voter != is_lost
     assert result.doubtful_nodes == ("server-3",)

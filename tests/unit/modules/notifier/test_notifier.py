@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from beehive.api.attention import Objects
+from beehive.api.etcd import Concern, ConcernCode, EtcdState
 from beehive.api.noderollout import Failure, Revision
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
@@ -61,25 +62,29 @@ def test_slow_first_list_repeats_no_old_message(tmp_path, has_record):
     in_virtual_time(scenario)
 
 
+def etcd_with(*concerns):
+    return QuorumEvaluated(critical_nodes=(), state=EtcdState(concerns=concerns, valid_until=float("inf")))
+
+
 def test_only_lasting_trouble_is_announced(tmp_path):
     cluster = NotifierHarness(tmp_path)
 
     async def scenario():
         async with cluster.leader() as peers:
-            peers.publish(QuorumEvaluated(critical_nodes=(), voters=3))
+            peers.publish(etcd_with())
             for minutes in (3, 30):
                 await asyncio.sleep(2 * MINUTE)
                 assert cluster.titles == []
                 cluster.set_status(1, age=DAY, reason="HealthUnknown", progress_time=rfc3339(cluster.now()))
-                peers.publish(QuorumEvaluated(critical_nodes=("a", "b"), voters=3))
+                peers.publish(etcd_with(Concern(ConcernCode.UNHEALTHY, "c", "connection refused", cluster.now())))
                 await asyncio.sleep(minutes * MINUTE)
                 cluster.set_status(1, age=DAY)
-                peers.publish(QuorumEvaluated(critical_nodes=(), voters=3))
+                peers.publish(etcd_with())
             await asyncio.sleep(2 * MINUTE)
 
     in_virtual_time(scenario)
-    assert set(cluster.titles[:2]) == {"etcd has lost its spare member", "v1 is held up"}
-    assert sorted(cluster.titles[2:]) == ["Resolved: v1 is held up", "etcd has regained its spare member"]
+    assert set(cluster.titles[:2]) == {"etcd is not healthy", "v1 is held up"}
+    assert sorted(cluster.titles[2:]) == ["Resolved: etcd is not healthy", "Resolved: v1 is held up"]
 
 
 def test_dead_receiver_holds_up_nothing_and_gets_a_standing_problem_from_the_next_leader(tmp_path, caplog):
