@@ -2,8 +2,7 @@
 
 Each test target of make calls ``python -m tests.tiers --target NAME``; ``support/runner/selection.py`` says which tests
 it has. ``-k EXPRESSION`` selects among them as in pytest. All tiers are prepared before the first test, and a missing
-requirement ends the run with a message that says what to do. The tiers then run one after the other. To add a tier, add
-an entry to ``TIERS``.
+requirement ends the run with a message that says what to do. To add a tier, add an entry to ``TIERS``.
 
 With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``support/runner/progress.py``).
 With ``--shard``, only a part of the files runs (``support/runner/shards.py``).
@@ -21,6 +20,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import IO
 from xml.etree import ElementTree
 
 from tests.support.hosts import python
@@ -217,10 +217,31 @@ def prepare(tiers: Mapping[str, Tier], target: Target) -> None:
         raise CannotRunError(str(problem)) from problem
 
 
-def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, logs: Path | None = None) -> str:
+def run_all(tiers: Mapping[str, Tier], expression: str, target: Target, logs: Path | None) -> dict[str, str]:
+    """Run the tiers in turn. Only `make test` runs its two side by side, because its main paths often wait."""
+    if target is not Target.TEST or tiers.keys() != {"unit", "integration"}:
+        remaining = (name for name in tiers if not stopping.STOPPED.is_set())
+        return {name: run(name, tiers[name], expression, target, logs) for name in remaining}
+    with tempfile.TemporaryFile("w+") as output, ThreadPoolExecutor() as pool:
+        integration = pool.submit(run, "integration", tiers["integration"], expression, target, logs, output=output)
+        unit = run("unit", replace(tiers["unit"], workers=0), expression, target, logs)
+        results = {"unit": unit, "integration": integration.result()}
+        output.seek(0)
+        sys.stdout.write(output.read())
+    return results
+
+
+def run(
+    name: str,
+    tier: Tier,
+    expression: str,
+    target: Target = Target.TEST,
+    logs: Path | None = None,
+    *,
+    output: IO[str] | None = None,
+) -> str:
     """Run a prepared tier. Return ``passed``, ``failed: WHAT``, ``stopped`` or ``nothing selected``."""
-    sys.stdout.write(f"== {name}\n")
-    sys.stdout.flush()
+    print(f"== {name}", file=output, flush=True)
     began = time.monotonic()
     count = tier.workers - 1 if target is Target.TEST else tier.workers  # The suite has fewer files, and waits less.
     workers = ("-n", str(count), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
@@ -230,7 +251,7 @@ def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, lo
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
         plugin = ("-p", progress.__name__, f"--progress={log}", *(["--whole-files"] if tier.ordered else []))
         tests = (*tier.directories, "-k", expression, "-p", selection.__name__, f"--target={target}")
-        code = stopping.run([sys.executable, "-m", "pytest", *options, *plugin, *tests])
+        code = stopping.run([sys.executable, "-m", "pytest", *options, *plugin, *tests], stdout=output)
         FAILURES.extend(_failures(report))
         _note_counts(name, time.monotonic() - began, earlier, progress.read(log)[len(earlier) :])
     if stopping.STOPPED.is_set():
@@ -338,11 +359,7 @@ def main(arguments: Sequence[str]) -> int:
     logs = progress.DIRECTORY / str(asked.target) if asked.resume else None
     warning = progress.open_logs(logs, asked.resume) if logs else ""
     with stopping.stoppable():
-        results = {
-            name: run(name, tier, asked.expression, asked.target, logs)
-            for name, tier in tiers.items()
-            if not stopping.STOPPED.is_set()
-        }
+        results = run_all(tiers, asked.expression, asked.target, logs)
     left = LEFT_TO_OTHERS if asked.target is Target.TEST else ""
     sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results), left) if line)
     passed = succeeded(results) and not stopping.STOPPED.is_set()

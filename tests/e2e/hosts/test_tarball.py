@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from beehive_cli.demo.cluster import Cluster, running
+from tests.compat.released import LATER
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.root import HostsError
@@ -17,7 +18,7 @@ from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, runn
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
-from tests.support.servers.shipped import TOP, edge_file, released_tarball, tarball
+from tests.support.servers.shipped import TOP, edge_file, released_edge_file, released_tarball, tarball
 from tests.support.servers.standins import Variant, edgecore, standin
 from tests.support.tools.waiting import wait_until
 
@@ -426,6 +427,7 @@ def as_version(buildah: Buildah, source: str, version: str, directory: Path) -> 
         pytest.param(edge_file, "installation-package", marks=pytest.mark.exhaustive),
         pytest.param(edge_file, "released", marks=pytest.mark.exhaustive),
         pytest.param(released_tarball, "agent", marks=pytest.mark.exhaustive),
+        pytest.param(lambda: released_edge_file(LATER[-1]), "agent", id="latest release"),
     ],
 )
 @pytest.mark.exhaustive
@@ -436,7 +438,7 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     old, image = packed().name.split("-")[-3], f"{registry.address}/beehive/installation-package"
     (tmp_path / "image").mkdir()
     buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
-    host, installer = bare(packed=packed), f"{FILE} install" if packed is edge_file else f"{UNPACK} && {INSTALL}"
+    host, installer = bare(packed=packed), f"{UNPACK} && {INSTALL}" if packed is released_tarball else f"{FILE} install"
     code, output = host.try_script(joining(host, cluster, cluster.cloud.join_token(), installer))
     assert code == 0, output + host.explain()
     images = {"allow": [image], "insecureHosts": [registry.address]}
