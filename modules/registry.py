@@ -69,7 +69,10 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     """
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
-    makers: dict[str, Make] = {"informer": functools.partial(informer.make, secrets=astuple(secrets))}
+    etcd_report = settings["etcdmanager"].report if "etcdmanager" in settings else ""
+    makers: dict[str, Make] = {
+        "informer": functools.partial(informer.make, secrets=astuple(secrets), etcd_report=etcd_report)
+    }
     makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
     if "informer" in settings:
         makers["notifier"] = functools.partial(notifier.make, namespace=settings["informer"].namespace)

@@ -244,6 +244,16 @@ class GetConfigMap(
     name: str
 
 
+class SwapTurn(Request[str | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.swap-turn"):
+    """A request to replace the record of whose turn it is to go down (`beehive.api.etcd`), if that is still `old`.
+
+    The response is the record that is stored afterwards. An empty one is a free turn. Equal values only read it.
+    """
+
+    old: str
+    new: str
+
+
 class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):
     """A request to merge-patch an object past any cache, such as a ConfigMap or this Pod's label."""
 

@@ -28,6 +28,8 @@ VERSIONS_FEATURE = "two-or-four-number-versions"
 """The feature of an agent that can install a version such as `v2.90` or `v1.9.789.46`."""
 KEEP_DATA_FEATURE = "rollback-keeping-data"
 """The feature of an agent that understands `TaskSpec.rollback_keeping_data`."""
+STOP_LEASE_FEATURE = "stop-lease"
+"""The feature of an agent that understands `TaskSpec.stop_lease_wait` and `StopLease`."""
 FEATURES = (
     ROLLBACK_FEATURE,
     TARGETS_FEATURE,
@@ -36,6 +38,7 @@ FEATURES = (
     REBOOT_QUERY_FEATURE,
     VERSIONS_FEATURE,
     KEEP_DATA_FEATURE,
+    STOP_LEASE_FEATURE,
 )
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
@@ -73,6 +76,8 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """Whether `digests` are those of a followed release, and not a user's. A host that needs no image ignores them."""
     minimum_version: str = ""
     """The version that the host must have reached, because a rollout lets no node skip it."""
+    stop_lease_wait: float = 0.0
+    """If set, the host stops nothing without a `StopLease`, and waits for this many seconds for one."""
 
     @property
     def from_backup(self) -> bool:
@@ -91,6 +96,7 @@ def required_features(spec: TaskSpec) -> tuple[str, ...]:
     needs = (
         (ROLLBACK_FEATURE, spec.rollback),
         (KEEP_DATA_FEATURE, spec.rollback_keeping_data),
+        (STOP_LEASE_FEATURE, spec.stop_lease_wait),
         (TARGETS_FEATURE, spec.target),
         (VERSIONS_FEATURE, is_any_version(spec.version) and not is_version(spec.version)),
         (kind_of_work(spec.work).feature, spec.work),
@@ -233,6 +239,22 @@ class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hell
     uid: str
     attempt: int
     action: str
+    stop_id: str | UnsetType = UNSET
+    """Set by a host that is about to stop its etcd member, and new for each try. The response is then `StopLease`."""
+    uptime: float | UnsetType = UNSET
+    """With `stop_id`, the host's boot clock when it sent this message."""
+
+
+class StopLease(Command, frozen=True, kw_only=True, gc=False, tag="tasks.stop-lease"):
+    """The cloud's yes or no to a `LeaseRequest` with a `stop_id`. If it is lost, the node repeats the request."""
+
+    job: str
+    uid: str
+    attempt: int
+    stop_id: str
+    until: float = 0.0
+    """Until when the host may stop, on its own boot clock, so that a delayed yes is void."""
+    refusal: str = ""
 
 
 class PrefetchTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.prefetch-task"):
@@ -284,4 +306,6 @@ class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch
 
 
 Upstream: TypeAlias = TaskReport | LeaseRequest | PrefetchReport
-Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask | WatchHealth
+Downstream: TypeAlias = (
+    StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask | WatchHealth | StopLease
+)

@@ -23,6 +23,7 @@ from beehive.messages.tasks import (
     ReportAck,
     RollBackTask,
     StartTask,
+    StopLease,
     TaskReport,
     WatchHealth,
 )
@@ -58,6 +59,7 @@ class EdgeHub:
         RollBackTask,
         PrefetchTask,
         WatchHealth,
+        StopLease,
         RejectTask,
         ReportAck,
         CloudReached,

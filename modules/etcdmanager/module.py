@@ -11,9 +11,8 @@ from collections.abc import Iterable, Mapping
 import anyio
 import msgspec
 
-from beehive.api.etcd import TURN_KEY, decode_turn
-from beehive.api.last_change import disrupted_until, find_unanswered_timeout
-from beehive.api.node import CORDON, Node
+from beehive.api.etcd import TURN_KEY
+from beehive.api.node import Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Envelope
@@ -23,6 +22,7 @@ from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
 from modules.etcdmanager.change.one_change import Executor, Result
+from modules.etcdmanager.change.turn import RemovalTurn
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.decide.members import (
     LEADER_MISSING,
@@ -131,8 +131,7 @@ class EtcdManager:
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
         self._findings_error = ""
         """Why the findings of earlier observers could not be read. No verdict is given until they have been."""
-        self._earlier_removals: frozenset[str] = frozenset()
-        """The Nodes whose removal was already requested in the previous probe."""
+        self._turn = RemovalTurn()
         self._last_report: Report | None = None
         """The latest report that this process has made or read."""
         self._term = 0
@@ -200,7 +199,7 @@ class EtcdManager:
 
         try:
             try:
-                result, acts = await self._probe_and_act(cycle)
+                result, acts = await self._probe_and_act(endpoint, cycle)
             except UnavailableError as error:
                 await self._on_unreachable(endpoint, cycle, error)
                 return
@@ -211,6 +210,9 @@ class EtcdManager:
                 await self._write(endpoint, cycle, result.evaluation, cluster_report, acts)
                 links = own_links(result.observed, self._executor.shared or {}, cycle.began, float(self.config.period))
                 await self._writer.store(endpoint, links | (fulfilled_removals(result.observed) if acts else {}))
+                if acts and result.observed.fenced and not (self._writer.problem or self._findings_error):
+                    # After a period, the job controller has read a report that lacks the removed voter.
+                    await self._turn.end_if_older(endpoint, cycle.began - 0.9 * float(self.config.period))
         except (RequestTimeoutError, PeerFailedError) as error:
             self._report_failed_cycle(endpoint, f"a Kubernetes request failed: {error}")
 
@@ -223,6 +225,7 @@ class EtcdManager:
             with anyio.fail_after(_LIST_TIMEOUT):
                 data = await stored_data(endpoint, self.config.report)
             self._executor.adopt(data)
+            self._turn.stored = data.get(TURN_KEY, "") if self.config.report else self._turn.stored
             stored = previous_report(data)
             # A report that could not be written is newer than the stored one.
             self._last_report = stored if stored and not self._writer.problem else self._last_report
@@ -274,20 +277,16 @@ class EtcdManager:
         foreign = foreign_writer(on_nodes, self._writer.written, self._environment.now(), self._outage_at)
         return f"another manager writes the condition of {foreign}" if foreign else ""
 
-    async def _probe_and_act(self, cycle: _Cycle) -> tuple[Result, bool]:
+    async def _probe_and_act(self, endpoint: Endpoint, cycle: _Cycle) -> tuple[Result, bool]:
         """Probe, and apply a membership change if one is due. Also return whether this is the process that acts."""
         executor = self._executor
         # After a restart, the Nodes' conditions supply the last known states, which one failed probe must not change.
         executor.memory = recall(executor.memory, states(cycle.conditions()))
         manages_learners = bool(self.config.promote_learners) and not cycle.observing
         executor.limits = msgspec.structs.replace(executor.limits, managed=manages_learners)
-        executor.nodes_in_jobs = frozenset(
-            name
-            for name, node in cycle.nodes.items()
-            if CORDON in (node.metadata.annotations or {})
-            or disrupted_until(node, cycle.began) > cycle.began
-            or find_unanswered_timeout(node)
-        )
+        # Another manager's removals do not wait for the turn. Without a report, it is read only when it is taken.
+        turn = self._turn.current if self.config.report and not cycle.observing else None
+        executor.nodes_in_jobs = frozenset({turn.node} if turn and turn.node else ())
 
         names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
         removals = self._removal_requests(cycle, done=False)
@@ -296,12 +295,15 @@ class EtcdManager:
         if self.config.local_endpoint and (not acts or evaluation.facts.term != self._term):
             self._writer.forget()  # The observer beside another etcd leader may have written since.
         self._term = evaluation.facts.term
-        # A job may still start on a report that counts the leaving voter. One period later, its Node shows that job.
-        is_early = isinstance(evaluation.action, Remove) and evaluation.action.node not in self._earlier_removals
-        self._earlier_removals = removals | ({""} if probed.observed.removal_ids else set())
-        if acts and not cycle.observing and not is_early:
-            return await executor.act(probed, evaluation, problems, self._is_leader), acts
-        return await executor.observe(probed, evaluation, problems), acts
+        if not acts or cycle.observing:
+            return await executor.observe(probed, evaluation, problems), acts
+        action = evaluation.action
+        takes_live_voter = isinstance(action, Remove) and evaluation.facts.is_live_voter(action.id)
+        if action and takes_live_voter and (why := await self._turn.take(endpoint, action.name, cycle.began)):
+            return await executor.observe(
+                probed, evaluation, (*problems, f"{action.name} is not removed yet: {why}")
+            ), acts
+        return await executor.act(probed, evaluation, problems, self._is_leader), acts
 
     async def _may_act(self, evaluation: Evaluation) -> bool:
         """Return whether this process may act. With `localEndpoint`, its own member must be the etcd leader."""
@@ -354,8 +356,7 @@ class EtcdManager:
         return self._last_report
 
     def _publish(self, endpoint: Endpoint, evaluated: QuorumEvaluated, latest: Report) -> None:
-        turn = decode_turn((self._executor.shared or {}).get(TURN_KEY, ""))
-        endpoint.publish(msgspec.structs.replace(evaluated, state=state_of(latest, turn)))
+        endpoint.publish(msgspec.structs.replace(evaluated, state=state_of(latest, self._turn.current)))
 
     def _context(self, cycle: _Cycle, problems: tuple[str, ...] = ()) -> ReportContext:
         return ReportContext(

@@ -15,6 +15,7 @@ from beehive.messages.kubernetes import (
     PatchNodeCondition,
     PatchObject,
     RecordEvent,
+    SwapTurn,
     Unreachable,
 )
 from beehive.messages.leadership import Leadership, Transition
@@ -26,7 +27,7 @@ from modules.etcdmanager.publish.report import Report
 
 ACCEPTS = (LeadershipChanged, Lagged)
 SENDS = (QuorumEvaluated, RecordEvent)
-ASKS = (ListNodes, GetConfigMap, PatchNodeCondition, PatchNode, PatchObject)
+ASKS = (ListNodes, GetConfigMap, PatchNodeCondition, PatchNode, PatchObject, SwapTurn)
 NOBODY_PROBES = "no process probes the members; set the chart value etcd.distribution"
 
 _READS_PER_PERIOD = 3

@@ -22,12 +22,14 @@ OFFERED_PARTS = (
 """The further files of this package that the console, the page and the installer may import."""
 
 
-def make(config: Config, world: Environment, journal: Journal, *, secrets: Sequence[str] = ()) -> Module:
+def make(
+    config: Config, world: Environment, journal: Journal, *, secrets: Sequence[str] = (), etcd_report: str = ""
+) -> Module:
     """Create the module. The Kubernetes client library is not imported before this call.
 
     `secrets` names the Secrets whose changes are published. Without any, all in the namespace are watched, which the
-    shipped permissions do not allow.
+    shipped permissions do not allow. `etcd_report` names the ConfigMap that holds the turn to go down.
     """
     from modules.informer.module import Informer  # noqa: PLC0415 - the import costs a second and 70 MB
 
-    return Informer(config, world, secrets=secrets)
+    return Informer(config, world, secrets=secrets, etcd_report=etcd_report)

@@ -43,6 +43,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     SecretChanged,
     StoreRestored,
+    SwapTurn,
 )
 from beehive.messages.logins import ReadLogins
 from beehive.messages.reboot_policies import (
@@ -106,6 +107,7 @@ class Informer:
         PatchNodeCondition,
         PatchObject,
         GetConfigMap,
+        SwapTurn,
         GetSecret,
         PutSecret,
         GetNodeLease,
@@ -151,7 +153,9 @@ class Informer:
         environment: Environment,
         client: Callable[[Connection, float], Client] = Client,
         secrets: Sequence[str] = (),
+        etcd_report: str = "",
     ) -> None:
+        self._etcd_report = etcd_report
         self._secrets = secrets
         self._config = checked(config)
         self._environment = environment
@@ -173,7 +177,14 @@ class Informer:
         async with Connection(self._config) as connection:
             client = self._make_client(connection, self._config.request_timeout)
             run = _Run(
-                endpoint, client, self._config, self._environment, self.metrics, self._foreign_writers, self._secrets
+                endpoint,
+                client,
+                self._config,
+                self._environment,
+                self.metrics,
+                self._foreign_writers,
+                self._secrets,
+                self._etcd_report,
             )
             try:
                 await run.run()
@@ -199,7 +210,9 @@ class _Run:
         metrics: ModuleMetrics,
         foreign_writers: ForeignWriters,
         secrets: Sequence[str],
+        etcd_report: str,
     ) -> None:
+        self._etcd_report = etcd_report
         self._endpoint = endpoint
         self._metrics = metrics
         self._client = client
@@ -258,6 +271,7 @@ class _Run:
             PatchNodeCondition: nodes.condition,
             PatchObject: lambda request, _: others.patch_object(request),
             GetConfigMap: lambda request, _: others.get_config_map(request),
+            SwapTurn: lambda request, _: others.swap_turn(request, self._etcd_report),
             GetSecret: lambda request, _: others.get_secret(request),
             PutSecret: lambda request, _: others.put_secret(request),
             GetNodeLease: lambda request, _: get_node_lease(client, request),

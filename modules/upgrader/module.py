@@ -37,7 +37,7 @@ from beehive.messages.host import (
     WatchStep,
 )
 from beehive.messages.logins import GiveLogins
-from beehive.messages.tasks import WatchHealth
+from beehive.messages.tasks import StopLease, WatchHealth
 from beehive.messages.uplink import CloudLost, CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -46,6 +46,7 @@ from modules.upgrader.agent import status
 from modules.upgrader.agent.health import IDLE_INTERVAL, HealthMonitor
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.agent.last_result import await_last_result
+from modules.upgrader.agent.lease_relay import relay_answer, relay_questions
 from modules.upgrader.agent.prefetch import Prefetcher
 from modules.upgrader.agent.steps import STOPPABLE, StepRunner
 from modules.upgrader.attempt import confirmation
@@ -84,6 +85,7 @@ class Upgrader:
         RunPrefetch,
         GiveLogins,
         WatchHealth,
+        StopLease,
         Inspect,
         FindLastResult,
         GetHostState,
@@ -159,6 +161,8 @@ class Upgrader:
                     case WatchHealth() as watch:
                         self._monitor.watch(watch)
                         self._sleep.cancel()
+                    case StopLease() as lease:
+                        group.start_soon(relay_answer, self._hosts, lease)
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case FindLastResult():
@@ -291,7 +295,7 @@ class Upgrader:
                 if task.step not in STOPPABLE:  # Until the result, the cloud must not take the target for healthy.
                     self._changing = task.spec.target
                     self._sleep.cancel()
-                done = await runner.run()
+                done = await self._run(endpoint, task, runner)
                 self._changing = None
                 if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.
                     await self._describe(endpoint)
@@ -305,6 +309,15 @@ class Upgrader:
             self._task = self._running = self._changing = None
         if done is not None:
             endpoint.publish(done)
+
+    async def _run(self, endpoint: Endpoint, task: Task, runner: _Runner) -> StepDone:
+        if task.step in STOPPABLE or not task.spec.stop_lease_wait:
+            return await runner.run()
+        async with anyio.create_task_group() as group:
+            group.start_soon(relay_questions, endpoint, self._hosts, task)
+            done = await runner.run()
+            group.cancel_scope.cancel()
+        return done
 
     async def _runner_for(self, endpoint: Endpoint, task: Task) -> _Runner:
         hosts = self._hosts

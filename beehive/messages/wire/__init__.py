@@ -14,6 +14,7 @@ needs a default, or a newer peer rejects an older peer's frames.
 | RollBackTask | the type's name | null; sent only to peers with `Beehive-Features: rollback` | yes |
 | PrefetchTask, PrefetchReport | the type's name | null; only between peers with the feature `prefetch` | yes |
 | WatchHealth | the type's name | null; only to an agent whose inventory has a health | yes |
+| StopLease | the type's name | null; only in response to a LeaseRequest that asks for it | yes |
 | LeaseRequest | `Hello` | null | yes |
 | none (handled by the hubs) | `CaChanged` | the digest of the cloud's new CA; also only to such peers | no |
 | none (handled by the hubs) | `Inventory` | the agent's inventory; only to a hub with the feature `targets` | no |

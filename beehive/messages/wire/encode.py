@@ -17,6 +17,7 @@ from beehive.messages.tasks import (
     RollBackTask,
     SendSnapshot,
     StartTask,
+    StopLease,
     TaskReport,
     Upstream,
     WatchHealth,
@@ -46,6 +47,7 @@ OPERATIONS: dict[type, str] = {
     SendSnapshot: "SendSnapshot",
     PrefetchTask: "PrefetchTask",
     WatchHealth: "WatchHealth",
+    StopLease: "StopLease",
     ReportAck: RESPONSE,
 }
 """The operation of each cloud-to-node message. An upstream EdgeCore crashes on those that KubeEdge does not have."""

@@ -7,6 +7,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
+from beehive.api.etcd import TURN_KEY
 from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
@@ -18,11 +19,15 @@ from beehive.messages.kubernetes import (
     PutSecret,
     Rejected,
     Secret,
+    SwapTurn,
     Unreachable,
     WriteResult,
 )
 from modules.clients.kube.client import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Client
 from modules.clients.kube.responses import error_message, is_missing, succeeded, write_failure
+
+_SWAP_TRIES = 5
+"""The observers write other keys of the same ConfigMap, so a conflict is usual."""
 
 
 class _SecretBody(Struct, frozen=True):
@@ -78,6 +83,31 @@ class UncachedObjects:
             return Unreachable(error.reason)
         except msgspec.MsgspecError as error:
             return Unreachable(f"{where} cannot be read: {error}")
+
+    async def swap_turn(self, request: SwapTurn, where: str) -> str | Unreachable:
+        """Compare and swap the turn in the ConfigMap NAMESPACE/NAME, by default `beehive-etcd` in this namespace."""
+        where = where or f"{self._namespace}/beehive-etcd"
+        namespace, _, name = where.partition("/")
+        path = f"/api/v1/namespaces/{namespace}/configmaps/{name}"
+        for _ in range(_SWAP_TRIES):
+            try:
+                reply = await self._client.get(path)
+                if succeeded(reply):
+                    body = _read_secret(reply.body)  # It has the same two fields.
+                    stored = (body.data or {}).get(TURN_KEY, "")
+                    if stored != request.old or stored == request.new:
+                        return stored
+                    metadata = {"resourceVersion": body.metadata.resource_version}
+                    patch = {"metadata": metadata, "data": {TURN_KEY: request.new or None}}
+                    reply = await self._client.patch(path, msgspec.json.encode(patch), MERGE_PATCH)
+            except (UnavailableError, msgspec.MsgspecError) as error:
+                return Unreachable(f"ConfigMap {where}: {error}")
+            if succeeded(reply):
+                return request.new
+            if reply.status != 409:
+                hint = "; kubectl apply -f configs/rbac.yaml provides it" if reply.status in (403, 404) else ""
+                return Unreachable(f"ConfigMap {where}: {error_message(reply)}{hint}")
+        return Unreachable(f"ConfigMap {where} keeps being changed by others")
 
     async def put_secret(self, request: PutSecret) -> WriteResult:
         """Create a Secret, or replace its data if the version still matches. Its labels and type are preserved."""

@@ -124,7 +124,9 @@ class Executor:
         reprobed, reevaluation, _ = await self.probe_cluster(probed.observed.nodes, probed.observed.removals)
         leader = next((member for member in reprobed.observed.members if member.id == reevaluation.facts.leader), None)
         is_confirmed = reevaluation.action == evaluation.action and reprobed.observed.fenced
-        if not is_confirmed or leader is None or not may_act():
+        # The removal of a silent member has not taken the turn, so it must not hit one that has just returned.
+        has_returned = evaluation.action.id in reevaluation.facts.alive - evaluation.facts.alive
+        if not is_confirmed or has_returned or leader is None or not may_act():
             return await self.observe(reprobed, reevaluation, problems)
 
         outcome = await self._changes.apply_change(evaluation.action, leader)

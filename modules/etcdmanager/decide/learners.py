@@ -101,7 +101,7 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
     if behind is None or behind > limits.lag:
         return f"catching up, {behind:,} entries behind"
     if any(observed.nodes.get(node) == member.name for node in observed.nodes_in_jobs):
-        return "a running, deleted or timed-out job may still restart its Node"
+        return "its Node has the turn to go down"
     reliable_voters = known.responding_voters - len(known.doubtful & known.alive)
     if reliable_voters + 1 < majority(len(known.voters) + 1):  # The learner counts as a voter on both sides.
         return "promoting it would leave no live majority"

@@ -169,7 +169,9 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
     probe = observed.probes[member.id]
     namesakes = sum(listed.name == member.name for listed in observed.members)
     nodes = nodes_of(observed).get(member.name, ())
-    if namesakes > 1 or len(nodes) > 1 or observed.removals.intersection(nodes) or member.id in observed.removal_ids:
+    # A removal waits while a job has the turn. If that job also waited for the removal, neither would go on.
+    is_leaving = bool(observed.removals.intersection(nodes)) or member.id in observed.removal_ids
+    if namesakes > 1 or len(nodes) > 1 or (is_leaving and not observed.nodes_in_jobs):
         return False
     return bool(probe.leader) and not (probe.is_learner or own_errors(member.id, probe.errors))
 
@@ -225,12 +227,14 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     rest = [voter for voter in known.voters if voter.id != member.id]
     if not rest:
         return "it is the only voter"
+    in_jobs = ", ".join(sorted(observed.nodes_in_jobs))
+    if in_jobs and member.id in known.alive:
+        return f"{in_jobs} has the turn to go down"
     named = {name for name, nodes in nodes_of(observed).items() if observed.nodes_in_jobs.isdisjoint(nodes)}
     healthy = sum(voter.id in known.alive and voter.id not in known.doubtful and voter.name in named for voter in rest)
     if healthy < majority(len(rest)):
         why = f"{healthy} of the {len(rest)} remaining voters would be healthy, and {_needed(majority(len(rest)))}"
-        in_jobs = ", ".join(sorted(observed.nodes_in_jobs))
-        return f"{why}; a running, deleted or timed-out job may still restart {in_jobs}" if in_jobs else why
+        return f"{why}; {in_jobs} has the turn to go down" if in_jobs else why
     return None
 
 

@@ -151,7 +151,7 @@ class ClusterSnapshot(Struct, frozen=True):
     why_not_compared: str = ""
     """Why the members' data could not be compared."""
     nodes_in_jobs: frozenset[str] = frozenset()
-    """The Nodes on which a job is in progress, so that their members may stop at any moment."""
+    """The Node that has the turn to go down, if any, so that its member may stop at any moment."""
     removal_ids: frozenset[int] = frozenset()
     """The members whose removal `beehive etcd remove` has requested."""
 
@@ -171,6 +171,9 @@ class Facts(Struct, frozen=True):
     """The voters with a finding; see `decide/voter_checks.py`."""
     departed: frozenset[str] = frozenset()
     """The names of the members that this process has seen leave the list since their removal was requested."""
+
+    def is_live_voter(self, member_id: int) -> bool:
+        return member_id in self.alive and any(voter.id == member_id for voter in self.voters)
 
     @property
     def needed(self) -> int:

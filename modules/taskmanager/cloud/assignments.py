@@ -160,7 +160,7 @@ class Assignments:
         node = self._cache.nodes.get(entry.node_name)
         command = start_task(job, entry, self._term.environment.now(), node)
         for feature in self._features:
-            amended = feature.amend_start(command, job)
+            amended = feature.amend_start(command, job, entry.node_name)
             if amended is None:
                 return None
             command = amended

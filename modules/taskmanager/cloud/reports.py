@@ -94,6 +94,10 @@ class ReportHandler:
                 if is_handled:
                     break
             return
+        for feature in self._features:
+            feature.on_node_message(node, body)
+        if isinstance(body, LeaseRequest) and body.stop_id:  # A feature answers it.
+            return
         state = await self._route(message, body)
         if state is not None and isinstance(body, TaskReport) and body.final:
             for feature in self._features:

@@ -72,7 +72,7 @@ class StepRunner:
             await anyio.to_thread.run_sync(self._check_probes)
 
         # Tell the cloud for how long hooks, Pods and a reboot may keep the host silent beyond the job's timeout.
-        extra_seconds = outcome.wait_seconds + self._total_hook_timeout()
+        extra_seconds = outcome.wait_seconds + self._total_hook_timeout() + task.spec.stop_lease_wait
         extra_seconds += await anyio.to_thread.run_sync(self._seconds_for_pods)
         if kind.may_reboot(self._host):
             extra_seconds += await anyio.to_thread.run_sync(self._check_reboot)

@@ -153,6 +153,10 @@ async def run_guarded(
             outcome = await action()
         except DeferredError as deferral:
             outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=deferral.line, wait_seconds=RETRY_SECONDS)
+            if task.revert:  # An attempt that has changed the host cannot begin again.
+                outcome = Outcome(
+                    False, ReasonCode.ROLLBACK_FAILED, f"not rolled back: {deferral.line}", to_version=task.spec.version
+                )
         except Busy as error:
             outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(now()))
         except ExplainedError as error:

@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 
 import anyio
 import anyio.to_thread
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ROLL_BACK
@@ -170,6 +171,7 @@ class KeadmRunner:
             attempt=task.attempt,
             undo=undo or revert,
             revert=revert,
+            stop_lease_wait=task.spec.stop_lease_wait or UNSET,
             settings=settings_of(host.config),
             **fields,
         )

@@ -18,7 +18,7 @@ class Result(enum.Enum):
     OK = "succeeded"
     FAILED = "failed"
     HOOK_FAILED = "a hook failed"
-    BLOCKED = "an inhibitor blocks the reboot"
+    BLOCKED = "an inhibitor blocks the reboot, or etcd cannot spare the host"
     INTERRUPTED = "keadm starts or resumes"
     UNWRITABLE = "the record cannot be written"
     GAVE_UP = "recovery gives up"

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError
-from modules.upgrader.attempt.executor import Executor
+from modules.upgrader.attempt.executor import Attempt, Executor
+from modules.upgrader.attempt.hooks import AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.attempt.hosts import host_of
 from modules.upgrader.attempt.record import (
     Plan,
@@ -18,7 +19,8 @@ from modules.upgrader.attempt.record import (
     save_record,
     unreported_records,
 )
-from modules.upgrader.attempt.request import AttemptRequest
+from modules.upgrader.attempt.request import AttemptRequest, is_revert_pending
+from modules.upgrader.attempt.stop_lease import NoLeaseError, require_lease
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import attempt_key, keadm_log
 from modules.upgrader.keadm import logfile
@@ -54,9 +56,37 @@ def run_attempt(host: Host, plan: Plan, *, undo: bool = False) -> AttemptResult:
 def run_request(host: Host, request: AttemptRequest) -> AttemptResult:
     """Run, resume or roll back the attempt as the request says, and return its result."""
     key = attempt_key(request.uid, request.attempt)
-    undo = request.undo and load_record(host.layout, key) is not None
+    stored = load_record(host.layout, key)
+    has_run_hooks = False
+    if stored and request.stop_lease_wait and is_revert_pending(request, stored) and host.status().active:
+        has_run_hooks = _prepare_revert(Attempt(host, key, stored))
     record = kind_of(host.layout, request).record_for(host, request)
-    return finish(host, executor_of(host, key, record), undo=undo)
+    record = replace(record, prepared_by_hooks=record.prepared_by_hooks or has_run_hooks)
+    return finish(host, executor_of(host, key, record), undo=request.undo and stored is not None)
+
+
+def _prepare_revert(attempt: Attempt) -> bool:
+    """Run the `beforeStop` hooks and get the cloud's yes while the success still stands. Return whether there are any.
+
+    Raises DeferredError, with the hooks reversed, if etcd cannot spare the host. No hook can prevent this rollback.
+    """
+    hooks = HookRunner(attempt)
+    with logfile.capturing(attempt.host):
+        with contextlib.suppress(HookError):
+            if not attempt.record.prepared_by_hooks:
+                hooks.run(BEFORE_STOP)
+        try:
+            require_lease(attempt.host, attempt.record.plan)
+        except NoLeaseError as refusal:
+            attempt.record = replace(attempt.record, prepared_by_hooks=False)
+            try:
+                hooks.run(AFTER_START)
+            except HookError as failure:
+                raise DeferredError(f"{refusal.reason}; {failure.reason}") from None
+            raise DeferredError(refusal.reason) from None
+        finally:
+            attempt.save_if_possible()
+    return hooks.has(BEFORE_STOP)
 
 
 def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResult:

@@ -1,13 +1,19 @@
-"""The quorum gate against etcd itself: whenever it says yes under generated faults, the member is restarted."""
+"""The quorum gate against etcd itself under generated faults: first its verdict alone, then with real jobs."""
 
 import asyncio
+import contextlib
+import os
 import random
 
 import pytest
 
+from beehive_cli.demo.children import COMMAND
+from tests.compat.released import RELEASES, Released
 from tests.support.etcd.faults import FaultyCluster
 from tests.support.etcd.gate import open_gate
+from tests.support.etcd.generated_work import Case, Work, draw
 from tests.support.etcd.k3s_layout import K3sCluster
+from tests.support.etcd.servers_with_agents import Servers
 from tests.support.servers.build import ETCD, OLD_ETCD, build
 
 NEED_A_SOUND_CLUSTER = ("restore_older", "restore_apart", "force_new_cluster", "learner", "alarm")
@@ -69,3 +75,47 @@ async def test_etcd_survives_every_restart_that_the_gate_allows(seed, tmp_path, 
             cluster.heal()
             with cluster.writing():
                 await gate.opens()
+
+
+# ---- real jobs and membership changes -------------------------------------------------------------------------------
+
+RELEASE = os.environ.get("BEEHIVE_RELEASE")
+FIRST_SEED = int(os.environ.get("BEEHIVE_SEED", "0"))
+DRAWN = [draw(seed) for seed in range(FIRST_SEED, FIRST_SEED + int(os.environ.get("BEEHIVE_CASES", "50")))]
+KEPT = [Case("hook", frozenset({"death", "deletion"})), Case("confirmation", frozenset({"removal"}))]
+BATCH = 5
+"""This many cases share a fleet, which takes as long to start as a case takes."""
+BATCHES = [
+    pytest.param(DRAWN[index : index + BATCH], id=f"seed-{FIRST_SEED + index}", marks=pytest.mark.exhaustive)
+    for index in range(0, len(DRAWN), BATCH)
+]
+
+
+@pytest.fixture
+def servers(own_apiserver, tmp_path, monkeypatch):
+    release = {str(release): release for release in RELEASES}[RELEASE] if RELEASE else None
+    beehive = Released(release, tmp_path / "released").beehive if release else COMMAND
+    for variable in ("BEEHIVE_RELEASE", "BEEHIVE_SEED", "BEEHIVE_CASES"):  # Beehive would take them for settings.
+        monkeypatch.delenv(variable, raising=False)
+    with contextlib.ExitStack() as stack:
+        yield Servers(own_apiserver, tmp_path, beehive, stack)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("cases", [pytest.param(KEPT, id="kept"), *BATCHES])
+def test_jobs_and_removals_keep_the_quorum_and_end_once_the_faults_do(servers, cases):
+    for case in cases:
+        print(case, flush=True)  # noqa: T201 - a failure's output must name its case
+        work = Work(servers, case)
+        work.reach_step()
+
+        work.cause_faults()
+        work.go_on()
+        work.end_faults()
+        status = work.finish()
+
+        assert {entry["phase"] for entry in status["nodeStatus"]} <= {"Successful", "Skipped"}, status
+        for host in servers.hosts.values():
+            assert host.starts()[-1] == work.version, status
+            assert not (host.directory / "prepared").exists(), "its hook is reversed"

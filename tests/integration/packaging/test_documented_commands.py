@@ -5,6 +5,7 @@ Commands that need a complete cluster (kind, k3s, the Deployment's rollout, exec
 
 import json
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -18,6 +19,7 @@ from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.shipped import TOP
+from tests.support.tools.waiting import wait_until
 
 
 class Shell:
@@ -159,3 +161,54 @@ def test_inline_kubectl_commands_in_docs_work(shell: Shell, own_apiserver: ApiSe
     for line in commands:
         shell.types(line)
     assert "the verdict" in shell.types(next(line for line in commands if "report" in line))
+
+
+def test_servers_are_added_removed_and_replaced_as_documented(shell, etcd_place):
+    check, wait = blocks("guides/etcd-servers.md", "Add a server")
+    cluster = etcd_place.cluster
+    for member in cluster.members:
+        etcd_place.add_node(member.name, member.name)
+    etcd_place.start(etcd_place.cloud(probeTimeout="2s"))
+    etcd_place.settle()
+
+    def add_server():
+        wait_until(lambda: etcd_place.kept()["healthy"] and etcd_place.kept()["mayAdd"] == "yes", "etcd is healthy", 60)
+        assert shell.types(check).endswith("May a member be added?   Yes.\n")
+        cluster.add_learner("server-4")
+        etcd_place.add_node("server-4", "server-4")
+        shell.types(wait)
+        wait_until(lambda: etcd_place.kept()["healthy"], "etcd is healthy", 60)
+
+    def await_removable(name):
+        def find():
+            return next(
+                (
+                    row
+                    for row in etcd_place.kept()["members"]
+                    if name in row["member"] and not row["dbSize"] and row["mayBeRemoved"] == "yes"
+                ),
+                None,
+            )
+
+        return wait_until(find, f"{name} is seen to be silent", 60)
+
+    add_server()
+    assert etcd_place.kept()["members"][0]["quota"] == 2 * 1024**3
+    output = shell.types("\n".join(blocks("guides/etcd-servers.md", "Remove a server")))
+    assert "The quorum will be 2 of 3, with 3 healthy and 1 to spare." in output
+    removed = cluster.members.pop()
+    removed.process.kill()
+    shutil.rmtree(removed.data)
+
+    cluster.add_unstarted_learner("never")
+    shell.types(f"beehive etcd remove {await_removable('never started')['id']} --yes")
+
+    cluster.members.pop().process.kill()
+    turn = {"since": "", "node": "server-3", "job": "north", "uid": "u", "unassigned": "2020-01-01T00:00:00Z"}
+    patch = json.dumps({"data": {"turn.json": json.dumps(turn)}})
+    etcd_place.server.kubectl("-n", "kubeedge", "patch", "configmap", "beehive-etcd", "-p", patch)
+    await_removable("server-3")
+    assert "Next: beehive etcd end-turn" in etcd_place.status().stdout
+    assert "The turn has ended." in shell.types("\n".join(blocks("guides/etcd-servers.md", "Replace a dead server")))
+    add_server()
+    assert sorted(re.findall(r"server-\d", cluster.ctl("member", "list"))) == ["server-1", "server-2", "server-4"]

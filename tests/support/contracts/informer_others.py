@@ -25,6 +25,7 @@ from beehive.messages.kubernetes import (
     Rejected,
     Secret,
     SecretChanged,
+    SwapTurn,
     Unreachable,
     WriteResult,
 )
@@ -90,6 +91,19 @@ class InformerOthersContract:
             elsewhere = PatchObject(path=f"{path}/../secrets/{name}", patch=change)
             refused = await peers.ask(elsewhere)
             assert isinstance(refused, Rejected)
+
+    async def test_only_one_of_several_takes_the_turn(self, kube: ApiFixture) -> None:
+        path = f"/api/v1/namespaces/{kube.namespace}/configmaps"
+        await kube.client.delete(f"{path}/beehive-etcd")
+        async with alone(kube.informer()) as peers:
+            assert isinstance(await peers.ask(SwapTurn(old="", new="")), Unreachable)
+            await kube.make(path, {"metadata": {"name": "beehive-etcd"}})
+
+            (winner,) = set(await asyncio.gather(*(peers.ask(SwapTurn(old="", new=name)) for name in "abcd")))
+
+            assert (await kube.get(f"{path}/beehive-etcd"))["data"] == {"turn.json": winner}
+            assert await peers.ask(SwapTurn(old=str(winner), new="")) == ""
+            assert not (await kube.get(f"{path}/beehive-etcd")).get("data")
 
     async def test_events_are_written_once_and_counted(self, kube: ApiFixture) -> None:
         node = await kube.node()

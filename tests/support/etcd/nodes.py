@@ -6,6 +6,7 @@ from typing import Any
 import jsonpatch
 import msgspec
 
+from beehive.api.etcd import TURN_KEY
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
 from beehive.messages.kubernetes import (
@@ -17,6 +18,7 @@ from beehive.messages.kubernetes import (
     PatchNode,
     PatchNodeCondition,
     PatchObject,
+    SwapTurn,
     WriteResult,
 )
 from modules.etcdmanager.publish.report import KEY, Report
@@ -51,6 +53,12 @@ class FakeInformer:
         peers.answer(PatchNode, self._patch)
         peers.answer(PatchObject, self._object)
         peers.answer(GetConfigMap, self._config_map)
+        peers.answer(SwapTurn, self._swap_turn)
+
+    def _swap_turn(self, request: SwapTurn) -> str:
+        if self.data.get(TURN_KEY, "") == request.old:
+            self.data = {key: value for key, value in (self.data | {TURN_KEY: request.new}).items() if value}
+        return self.data.get(TURN_KEY, "")
 
     def _config_map(self, _: GetConfigMap) -> dict[str, str]:
         return self.data | ({KEY: msgspec.json.encode(self.report).decode()} if self.report else {})

@@ -14,7 +14,7 @@ from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStat
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
-from beehive.messages import drain
+from beehive.messages import drain, kubernetes
 from beehive.messages.apiserver import GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
@@ -56,6 +56,7 @@ except ImportError:  # The simulated year also runs on release 0.5.0.
 
     _NEWER_REQUESTS = ()
 _ABOUT_OWN_PODS = (drain.ListReplicas,) if hasattr(drain, "ListReplicas") else ()
+_ABOUT_THE_TURN = (kubernetes.SwapTurn,) if hasattr(kubernetes, "SwapTurn") else ()
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode
@@ -75,7 +76,13 @@ class Store:
         """The nodes that have a Lease, as if a kubelet maintained them."""
         self.pods: dict[str, Pods] | None = None
         """The Pods by node, or None if listing them is forbidden."""
+        self.turn = ""
         self._version = 0
+
+    def swap_turn(self, request: "kubernetes.SwapTurn") -> str:
+        if self.turn == request.old:
+            self.turn = request.new
+        return self.turn
 
     def add_node(self, name: str, version: str, *, ready: bool = True) -> None:
         """Add an edge node at this version."""
@@ -178,6 +185,7 @@ class MemoryInformer:
         EvictPod,
         *_NEWER_REQUESTS,
         *_ABOUT_OWN_PODS,
+        *_ABOUT_THE_TURN,
     )
     sends = (JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, ApiReachabilityChanged)
     asks = ()
@@ -205,6 +213,8 @@ class MemoryInformer:
             endpoint.reply(envelope, body.node in self.store.leases)
         elif isinstance(body, _ABOUT_OWN_PODS):
             endpoint.reply(envelope, None)
+        elif isinstance(body, _ABOUT_THE_TURN):
+            endpoint.reply(envelope, self.store.swap_turn(body))
         elif isinstance(body, ListPods):
             endpoint.reply(envelope, self.store.list_pods(body))
         elif isinstance(body, (GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, *_NEWER_REQUESTS)):

@@ -41,6 +41,7 @@ from beehive.messages.kubernetes import (
     PatchJobStatus,
     PatchNode,
     RecordEvent,
+    SwapTurn,
     Unreachable,
 )
 from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
@@ -98,6 +99,7 @@ class ControllerHarness:
             self.peers.answer(ListNodes, lambda _: Nodes(tuple(self.store.nodes.values())))
             self.peers.answer(ListOnline, lambda _: Online(tuple(self.sessions.values()), self.open_since))
             self.peers.answer(GetNodeLease, lambda request: request.node in self.store.leases)
+            self.peers.answer(SwapTurn, self.store.swap_turn)
             self.peers.answer(ListPods, self.store.list_pods)
             self.peers.answer(ListReplicas, lambda _: None)
             if leads:

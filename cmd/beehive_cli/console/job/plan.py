@@ -12,7 +12,7 @@ from beehive.api.inventory import INVENTORY, encoded, inventory_of
 from beehive.api.kinds import kind_of, reference
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
-from beehive.api.node import ETCD_LABEL, Node, is_ready
+from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -36,6 +36,7 @@ from beehive_cli.console.job.plan_fleet import absence, fleet_of
 from beehive_cli.console.job.plan_image import ImageCheck, ImageState
 from beehive_cli.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from beehive_cli.console.output import hanging_indent, wrapped
+from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
 from modules.taskmanager.cloud.features.images.rules import DigestFacts
 from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from modules.taskmanager.cloud.rules.jobs import begins
@@ -120,8 +121,7 @@ def _all_at_once(
 ) -> JobStatus:
     """Return the status that the job would reach without a concurrency limit.
 
-    The etcd label is hidden from the planner, which would otherwise hold those nodes back for the quorum. `plan_etcd`
-    applies that rule afterwards.
+    `plan_etcd` applies the rules for servers afterwards.
     """
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
@@ -129,14 +129,12 @@ def _all_at_once(
         planned.metadata.uid: planned for planned in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))
     }
     fleet = fleet_of(nodes)
-    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # The preview asks no registry for digests.
+    # The preview asks no registry for digests.
+    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})}), EtcdFacts(is_preview=True)])
     nodes = {name: _without_control_plane_flag(node) for name, node in nodes.items()}
     # Each pass plans one step, and the planner returns no status once nothing changes.
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
-        # The selector may use the etcd label, so both are removed once Init has selected the nodes.
-        unselective = msgspec.structs.replace(spec, label_selector=None)
-        jobs[_UID] = msgspec.structs.replace(jobs[_UID], spec=unselective, status=status)
-        nodes = {name: _without_etcd(node) for name, node in nodes.items()}
+        jobs[_UID] = msgspec.structs.replace(jobs[_UID], status=status)
     return jobs[_UID].status
 
 
@@ -152,11 +150,6 @@ def _without_control_plane_flag(node: Node) -> Node:
     targets = tuple(replace(target, control_plane=False) for target in inventory.targets)
     annotations = {**(node.metadata.annotations or {}), INVENTORY: encoded(replace(inventory, targets=targets))}
     return replace(node, metadata=replace(node.metadata, annotations=annotations))
-
-
-def _without_etcd(node: Node) -> Node:
-    labels = {key: value for key, value in (node.metadata.labels or {}).items() if key != ETCD_LABEL}
-    return msgspec.structs.replace(node, metadata=msgspec.structs.replace(node.metadata, labels=labels))
 
 
 def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:

@@ -9,10 +9,13 @@ from beehive.api.kinds import disrupts
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJobSpec
 from beehive.messages.etcd import QuorumEvaluated
+from beehive_cli.console.etcd import describe_unobserved
 from beehive_cli.console.job.plan import Group, Preview
-from modules.taskmanager.cloud.features.etcd.rules import objection, runs_etcd
+from modules.taskmanager.cloud.features.etcd.rules import is_server, objection, runs_etcd
 from modules.taskmanager.cloud.features.etcd.version import version_objection
 from modules.taskmanager.cloud.rules.model import End
+
+_IN_TURN = IN_PROGRESS, "control planes go one at a time"
 
 
 def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float) -> Preview:
@@ -27,16 +30,23 @@ def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEv
             regrouped[outcome].append(name)
     groups = [Group(phase, why, tuple(names)) for (phase, why), names in regrouped.items()]
     groups.sort(key=lambda group: group.phase != IN_PROGRESS)
-    return msgspec.structs.replace(expected, groups=tuple(groups))
+    remarks = expected.remarks
+    unobserved = [name for name in nodes if is_server(name, nodes, verdict) and not runs_etcd(nodes[name], verdict)]
+    if len(unobserved) > 1 and not verdict.nodes and _IN_TURN in regrouped:
+        remarks += (f"{describe_unobserved(unobserved)}; set the chart value etcd.distribution",)
+    return msgspec.structs.replace(expected, groups=tuple(groups), remarks=remarks)
 
 
 def _outcome_for_etcd(
     spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvaluated, now: float
 ) -> tuple[str, str] | None:
     """Return the phase and its reason for a Node that would start, or None if the job does not affect etcd there."""
-    if not runs_etcd(node, verdict) or not disrupts(spec, node):
+    name = node.metadata.name
+    if not is_server(name, {name: node}, verdict) or not disrupts(spec, node):
         return None
-    held = version_objection(spec, node, verdict) or objection(node.metadata.name, spec, verdict, now)
+    if not runs_etcd(node, verdict):
+        return _IN_TURN
+    held = version_objection(spec, node, verdict) or objection(name, spec, verdict, now)
     if isinstance(held, End):
         return held.phase, held.reason
     if held:

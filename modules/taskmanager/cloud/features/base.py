@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.kubernetes import Rejected
-from beehive.messages.tasks import PrefetchReport, StartTask, TaskReport
+from beehive.messages.tasks import LeaseRequest, PrefetchReport, StartTask, TaskReport
 from beehive.router import Kinds
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.rules.model import End, Plan, Start, Wait
@@ -57,7 +57,7 @@ class Feature:
         """Return those of the assignments that must be cancelled instead of started, each with the reason."""
         return {}
 
-    def amend_start(self, command: StartTask, job: NodeUpgradeJob) -> StartTask | None:
+    def amend_start(self, command: StartTask, job: NodeUpgradeJob, node: str) -> StartTask | None:
         """Return the command to send to a prepared node, or None to send it later."""
         return command
 
@@ -65,6 +65,9 @@ class Feature:
         """Send what is due, after the starts and cancels."""
 
     # ---- between reconciles -----------------------------------------------------------------------------------------
+
+    def on_node_message(self, node: str, body: TaskReport | LeaseRequest) -> None:
+        """Note a message about an attempt, even if its job is gone."""
 
     def on_final_report(self, state: JobState, node: str, report: TaskReport) -> None:
         """Note a final report that has yet to be stored."""

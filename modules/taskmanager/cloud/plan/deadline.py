@@ -66,7 +66,8 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     due_at = context.fleet.excused_until(entry.node_name)
     unprepared = name in context.updates.preparation.unfinished
     is_window_closed = not window_of(job, context.nodes.get(name), context.now).is_open
-    is_needed_by_etcd = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
+    etcd = context.facts(EtcdFacts)
+    is_needed_by_etcd = endangers_quorum(job, name, etcd.quorum) or name in etcd.without_turn
     has_lost_drain = unprepared and is_drain_aborted(job, context.nodes.get(name))
     is_cut_short = not entry.action_flow and (is_window_closed or is_needed_by_etcd or has_lost_drain or is_halted(job))
 

@@ -17,6 +17,7 @@ from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
+from modules.upgrader.attempt.stop_lease import require_lease
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
@@ -107,6 +108,7 @@ class RebootWorkflow(Part):
                 if self.record.prepared_by_hooks:
                     prepared = self.record.section(RebootSection).prepared_targets
                     self.record = self.record.with_section(RebootSection, prepared_targets=(*prepared, name))
+        require_lease(self.host, self.plan)
         self.record = replace(
             self.record.with_section(RebootSection, healthy_targets=healthy), reboot_from=self.host.boot()
         )

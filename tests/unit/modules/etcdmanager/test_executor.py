@@ -174,7 +174,6 @@ class TestOpenOutcome:
         cluster.outcomes = [Outcome("unknown", "did not respond in 5 s")]
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
-            await asyncio.sleep(15)
             assert side.report is not None
             assert side.report.problems == ("remove member m-3, as requested: unknown: did not respond in 5 s",)
             await asyncio.sleep(15)

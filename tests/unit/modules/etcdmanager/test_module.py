@@ -1,17 +1,14 @@
 """The etcdmanager's I/O layer: when it probes, what it writes, and how it reports an etcd outage."""
 
 import asyncio
-import json
 
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_CONNECTED
-from beehive.api.last_change import LAST_CHANGE
-from beehive.api.node import CORDON, NodeCondition
-from beehive.api.rollout_records import INSTALLATION
+from beehive.api.etcd import TURN_KEY, Turn, decode_turn, encode_turn
+from beehive.api.node import NodeCondition
 from beehive.config import Duration
-from beehive.environment import Environment, rfc3339
+from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import (
@@ -21,6 +18,7 @@ from beehive.messages.kubernetes import (
     PatchNode,
     PatchNodeCondition,
     RecordEvent,
+    SwapTurn,
     Unreachable,
 )
 from modules.etcdmanager.config import Config, checked
@@ -344,91 +342,58 @@ async def test_probe_that_outlasts_a_renewal_is_written_unless_the_lease_was_los
         assert bool(side.reports) != is_lost
 
 
-@pytest.mark.parametrize(("voters", "in_job", "waits"), [(3, 2, True), (3, 3, False), (5, 2, False)])
-async def test_removal_waits_for_a_job_on_a_node_that_the_rest_would_need(
-    environment: Environment, cluster: ScriptedCluster, voters: int, in_job: int, waits: bool
-) -> None:
+@pytest.mark.parametrize("unassigned", ["", "2020-01-01T00:00:00Z"], ids=["running", "deleted or timed out"])
+@pytest.mark.parametrize(
+    ("voters", "in_job", "is_dead", "waits"),
+    [
+        (3, 2, False, True),
+        (3, 3, False, True),
+        (5, 2, False, True),
+        (3, 2, True, True),
+        (3, 3, True, False),
+        (5, 2, True, False),
+    ],
+)
+async def test_removal_waits_for_the_turn_of_a_job(environment, cluster, unassigned, voters, in_job, is_dead, waits):
     side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in range(1, voters + 1)))
     for number in range(4, voters + 1):
         cluster.add(number)
+    if is_dead:
+        cluster.probes[3] = Probe(problem="connection refused")
     side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
-    side.nodes[f"server-{in_job}"].metadata.annotations[CORDON] = "{}"
-    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
-        side.behind(peers)
-        lead(peers)
-        await asyncio.sleep(60)
-        assert (3 in cluster.members) == waits
-        del side.nodes[f"server-{in_job}"].metadata.annotations[CORDON]
-        await asyncio.sleep(30)
-        assert 3 not in cluster.members
-
-
-@pytest.mark.parametrize(("ends_in", "waits"), [(80, True), (-1, False), (10**8, False)])
-async def test_removal_waits_for_the_host_of_a_deleted_job(
-    environment: Environment, cluster: ScriptedCluster, ends_in: int, waits: bool
-) -> None:
-    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
-    change = {"job": "nrj/r", "uid": "u", "ended": rfc3339(environment.now() + ends_in), "isOfHost": True}
-    side.nodes["server-2"].metadata.annotations[LAST_CHANGE] = json.dumps(change)
-    side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
-    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
-        side.behind(peers)
-        lead(peers)
-        await asyncio.sleep(60)
-        assert (3 in cluster.members) == waits
-        await asyncio.sleep(60)
-        assert 3 not in cluster.members
-
-
-@pytest.mark.parametrize("key", [LAST_CHANGE, INSTALLATION])
-@pytest.mark.parametrize(
-    ("code", "is_connected", "moved", "waits"),
-    [
-        ("TimedOut", False, -900, True),
-        ("TimedOut", True, -900, False),
-        ("TimedOut", False, -60, False),  # It has been connected since.
-        ("TimedOut", None, -900, True),  # No inventory writes the condition.
-        ("RollbackFailed", False, -900, False),
-        ("RollbackFailed", None, -900, False),
-    ],
-)
-async def test_removal_waits_for_a_host_that_is_cut_off_since_it_timed_out(
-    environment, cluster, key, code, is_connected, moved, waits
-):
-    ended = rfc3339(environment.now() - 600)
-    records = {
-        LAST_CHANGE: {"job": "north", "uid": "u", "ended": ended, "failureCode": code},
-        INSTALLATION: {"rollout": "fleet", "result": "Failed", "ended": ended, "reason": f"{code}: no report"},
-    }
-    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
-    since = rfc3339(environment.now() + moved)
-    condition = NodeCondition(type=AGENT_CONNECTED, status=str(is_connected), last_transition_time=since)
-    lost = side.nodes["server-2"]
-    if is_connected is not None:
-        status = replace(lost.status, conditions=(*(lost.status.conditions or ()), condition))
-        side.nodes["server-2"] = replace(lost, status=status)
-    side.nodes["server-2"].metadata.annotations[key] = json.dumps(records[key])
-    side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
+    side.data[TURN_KEY] = encode_turn(Turn(since="", node=f"server-{in_job}", uid="u", unassigned=unassigned))
     async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side.behind(peers)
         lead(peers)
         await asyncio.sleep(120)
         assert (3 in cluster.members) == waits
+        assert is_dead or side.report.critical_nodes == (), "the job must not wait for the removal too"
+
+        del side.data[TURN_KEY]
+        await asyncio.sleep(30)
+        assert 3 not in cluster.members
 
 
-async def test_removal_sees_a_job_that_started_on_the_report_from_before_the_request(
-    environment: Environment, cluster: ScriptedCluster
-) -> None:
-    side = FakeInformer(*(node(f"server-{number}", f"m-{number}") for number in (1, 2, 3)))
+async def test_removal_sees_a_job_that_started_on_the_report_from_before_the_request(environment, cluster):
+    side = FakeInformer(node("server-1", "m-1"), node("server-2", "m-2"), node("server-3", "m-3", remove="true"))
     async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
         side.behind(peers)
+        peers.answer(SwapTurn, lambda _: encode_turn(Turn(since="", node="server-2", uid="u")))
         lead(peers)
-        await asyncio.sleep(20)
-        side.nodes["server-3"].metadata.annotations["etcd.k3s.cattle.io/remove"] = "true"
-        await asyncio.sleep(15)  # The controller reads a report up to five seconds after its cycle.
-        side.nodes["server-2"].metadata.annotations[CORDON] = "{}"
         await asyncio.sleep(60)
         assert 3 in cluster.members
+
+
+async def test_turn_of_a_removal_ends_with_a_later_probe_even_by_another_observer(environment, cluster):
+    side = FakeInformer(node("server-1", "m-1"), node("server-2", "m-2"), node("server-3", "m-3", remove="true"))
+    for seconds, holder in ((5, "m-3"), (20, None)):
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+            side.behind(peers)
+            lead(peers)
+            await asyncio.sleep(seconds)
+        turn = decode_turn(side.data.get(TURN_KEY, ""))
+        assert 3 not in cluster.members
+        assert (turn and turn.member) == holder
 
 
 async def test_member_that_was_removed_on_request_is_not_missed_until_it_has_rejoined(

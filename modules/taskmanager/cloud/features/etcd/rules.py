@@ -1,8 +1,8 @@
 """The gates that protect etcd's quorum.
 
-An etcd Node starts only while no other one is in progress, and only on a verdict that allows it. The verdict must come
-from a probe that began after the node became Pending and after the previous etcd Node had finished. An older one could
-count a member that has stopped since.
+A server, which is an etcd Node or a control plane, starts only if it can take the turn to go down (`turn.py`). An etcd
+Node also needs a verdict that allows it. That must come from a probe that began after the node became Pending and after
+the previous server had finished. An older one could count a member that has stopped since.
 
 If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
 reports that it is free, which requeues it.
@@ -15,18 +15,20 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from beehive.api.etcd import END_TURN, Turn
 from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.skew import API_SERVER_LABELS
 from beehive.api.waits import WaitCode
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.etcd.unfinished_work import NEXT_PROBE, wait_for_unfinished_work
 from modules.taskmanager.cloud.features.etcd.version import version_objection
 from modules.taskmanager.cloud.rules.entries import moved, since
-from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Start, Wait
 
+_NEXT_PROBE = "waiting for the next probe of the etcd members"
 _SMALLEST_WITH_A_SPARE = 3
 _OVERRIDE = "a job with allowQuorumLoss"
 
@@ -38,6 +40,17 @@ class EtcdFacts(Struct, frozen=True):
     """The latest verdict."""
     etcd_idle_since: float = 0.0
     """Since when this leader has seen no etcd Node InProgress, in seconds since the epoch."""
+    turn: Turn | None = None
+    has_turn_result: bool = False
+    """Whether the turn's attempt has ended, so that the turn only waits for its server to be seen again."""
+    turn_problem: str | None = None
+    """Why the turn cannot be read or written."""
+    without_turn: frozenset[str] = frozenset()
+    """The assigned servers that were not started, because another has taken the turn first or it cannot be written."""
+    is_preview: bool = False
+    """Whether all servers count as starting, because a preview shows every node's outcome at once."""
+    rollbacks_held_at: Mapping[str, float] = {}
+    """By node, when its requested rollback last had to wait for etcd."""
 
 
 def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
@@ -57,6 +70,30 @@ def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
 def is_member(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
     """Return whether the named host runs an etcd member. It may still do so after its Node has been deleted."""
     return runs_etcd(nodes[name], verdict) if name in nodes else name in (verdict.nodes or ())
+
+
+def is_server(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
+    """Return whether the host takes turns with others. A control plane does, even if nobody observes its etcd."""
+    labels = (nodes[name].metadata.labels or {}) if name in nodes else {}
+    return not labels.keys().isdisjoint(API_SERVER_LABELS) or is_member(name, nodes, verdict)
+
+
+def holder_of(turn: Turn) -> Start:
+    return Start(turn.uid, turn.node, turn.attempt)
+
+
+def may_take_turn(attempt: Start, turn: Turn | None, *, has_result: bool) -> bool:
+    """Return whether the turn is free, is the attempt's own, or only waits for the server that it may repair."""
+    return turn is None or holder_of(turn) == attempt or (has_result and turn.node == attempt.node)
+
+
+def may_pass_turn(name: str, spec: NodeUpgradeJobSpec, turn: Turn | None, verdict: QuorumEvaluated) -> bool:
+    """Return whether the node may start although it cannot take the turn.
+
+    That is so if its own member or the holder's is silent, because the verdict then counts that one as down already.
+    """
+    is_holder_down = turn is not None and not turn.is_assigned and turn.node in verdict.silent_nodes
+    return bool(spec.allow_quorum_loss) or name in verdict.silent_nodes or is_holder_down
 
 
 def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:
@@ -87,30 +124,46 @@ def _unknown(why: str) -> Wait:
     )
 
 
-def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Make an etcd node wait while another one is InProgress.
+def one_etcd_node_at_a_time(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make a server wait while another one is InProgress or has the turn.
 
     The quorum may survive the loss of either member, but not of both at once.
     """
     name = entry.node_name
     nodes = context.nodes
-    verdict = context.facts(EtcdFacts).quorum
-    if not runs_etcd(nodes[name], verdict):
+    facts = context.facts(EtcdFacts)
+    verdict = facts.quorum
+    if facts.is_preview or not is_server(name, nodes, verdict):
         return ALLOW
     down = (node for node, holder in context.taken.items() if holder.disrupts)
-    busy_member = next((node for node in down if node != name and is_member(node, nodes, verdict)), None)
-    return (
-        Wait(WaitCode.ETCD, f"etcd nodes are upgraded one at a time, and {busy_member} is in progress")
-        if busy_member
-        else ALLOW
-    )
+    if other := next((node for node in down if node != name and is_server(node, nodes, verdict)), None):
+        if runs_etcd(nodes[name], verdict):
+            return Wait(WaitCode.ETCD, f"etcd nodes are upgraded one at a time, and {other} is in progress")
+        return Wait(WaitCode.CONTROL_PLANE, f"control planes go one at a time, and {other} is in progress")
+    if may_pass_turn(name, job.spec, facts.turn, verdict):
+        return ALLOW
+    return _wait_for_turn(Start(job.metadata.uid, name, entry.attempt), facts) or ALLOW
+
+
+def _wait_for_turn(attempt: Start, facts: EtcdFacts) -> Wait | None:
+    turn = facts.turn
+    if facts.turn_problem:
+        return Wait(WaitCode.ETCD, f"it is not known whose turn it is to go down ({facts.turn_problem})")
+    if turn is None or may_take_turn(attempt, turn, has_result=facts.has_turn_result):
+        return None
+    if turn.member or (facts.has_turn_result and facts.quorum.observed_at is not None):
+        return Wait(WaitCode.ETCD, _NEXT_PROBE)
+    if facts.has_turn_result:
+        remedy = f"if that lasts, repair that server, or run {END_TURN}"
+        return Wait(WaitCode.CONTROL_PLANE, f"{turn.describe()}, until its Node is Ready", remedy=remedy)
+    return Wait(WaitCode.ETCD, turn.describe(), remedy=f"if that host is idle or switched off, run {END_TURN}")
 
 
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
     verdict = context.facts(EtcdFacts).quorum
     node = context.nodes[entry.node_name]
-    if not runs_etcd(node, verdict):
+    if context.facts(EtcdFacts).is_preview or not runs_etcd(node, verdict):
         return ALLOW
 
     # `allowQuorumLoss` does not lift the rule for etcd's version. That rule decides last, so that it uses a recent
@@ -120,10 +173,8 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait
-    if wait := wait_for_unfinished_work(entry, verdict, context):
-        return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
-        return Wait(WaitCode.ETCD, NEXT_PROBE, verdict.valid_until)
+        return Wait(WaitCode.ETCD, _NEXT_PROBE, verdict.valid_until)
     return version_problem or ALLOW
 
 
@@ -134,6 +185,10 @@ def _due_at(entry: NodeEntry, context: PlanContext) -> float:
     if pending_since > context.now:  # the clock has gone back
         return idle_since
     return max(idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
+
+
+def has_probed_since(moment: float, verdict: QuorumEvaluated) -> bool:
+    return verdict.known if verdict.observed_at is None else verdict.observed_at >= moment
 
 
 def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:

@@ -38,7 +38,7 @@ class PullLogins(Feature):
                 results[uid] = self._logins.get(key, partial(self._read, request))
         return LoginFacts({uid: result for uid, result in results.items() if not isinstance(result, Ok)})
 
-    def amend_start(self, command: StartTask, job: NodeUpgradeJob) -> StartTask | None:
+    def amend_start(self, command: StartTask, job: NodeUpgradeJob, node: str) -> StartTask | None:
         """Return the command with the job's logins, or None while it is not known whether there are any."""
         if _request(job) is None:
             return command

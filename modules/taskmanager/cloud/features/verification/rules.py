@@ -88,6 +88,9 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             continue
         if entry.reason_code != codes.VERIFYING:
             entries[index] = _await_rollback(job, entry, context)
+            held_at = context.facts(EtcdFacts).rollbacks_held_at.get(entry.node_name, -math.inf)
+            if entries[index].reason_code == codes.ROLLBACK_REQUESTED and held_at >= since(entry):
+                notes.append(Note(entry.node_name, Wait(WaitCode.ETCD, "its rollback waits until etcd can spare it")))
             continue
         entries[index], awaited = _advance_verification(
             job, entry, observations.get(entry.node_name, _NOT_OBSERVED), context
@@ -318,7 +321,8 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if not fleet.open_since:
         return entry
     seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
-    until = max(_time_after(since(entry), seconds, context), fleet.excused_until(entry.node_name))
+    start = max(since(entry), context.facts(EtcdFacts).rollbacks_held_at.get(entry.node_name, 0.0))
+    until = max(_time_after(start, seconds, context), fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
         return entry
     silence = "did not respond to the rollback request" if requested else "began to roll back, but sent no result"

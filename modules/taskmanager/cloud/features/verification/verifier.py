@@ -23,7 +23,8 @@ from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.base import Feature, find_feature
+from modules.taskmanager.cloud.features.etcd.quorum import QuorumTracker
 from modules.taskmanager.cloud.features.verification.rules import (
     Observation,
     VerificationFacts,
@@ -86,6 +87,7 @@ class Verifier(Feature):
             max_concurrent=MAX_CONCURRENT_LOOKUPS,
             on_result=self._record,
         )
+        self._quorum = find_feature(QuorumTracker, self._earlier)
         self._health_requests = HealthRequests()
         self._rollbacks: dict[tuple[str, int], float] = {}
         """By node and session epoch, when to repeat its rollback request, on the event loop's clock."""
@@ -148,9 +150,10 @@ class Verifier(Feature):
                 key = entry.node_name, session.epoch
                 self._rollbacks[key] = former.get(key, now)
                 if self._rollbacks[key] <= now:
-                    await self._term.dispatcher.send(
-                        SendToNode(node=session.node, body=roll_back_task(state.job, entry))
-                    )
+                    command = self._quorum.amend_rollback(roll_back_task(state.job, entry), state.job, entry)
+                    if command is None:
+                        continue
+                    await self._term.dispatcher.send(SendToNode(node=session.node, body=command))
                     self._rollbacks[key] = now + ROLLBACK_RESEND_SECONDS
                 self._timer.soon(self._rollbacks[key])
 

@@ -33,3 +33,16 @@ def test_outcome_of_an_etcd_node(quorum, spec, phase, why):
     assert groups["server-1",].phase == phase
     assert groups["server-1",].why.startswith(why)
     assert expected.upgraded == 1 + (phase == "InProgress")
+
+
+def test_plan_says_that_nobody_observes_the_control_planes():
+    fleet = nodes("a", "b", "c")
+    for node in fleet.values():
+        node.metadata.labels["node-role.kubernetes.io/control-plane"] = ""
+
+    expected = with_verdict(preview(a_job(*fleet), [], fleet, START), fleet, no_verdict("", {}, ()), START)
+
+    assert [(group.why, group.nodes) for group in expected.groups] == [
+        ("control planes go one at a time", tuple("abc"))
+    ]
+    assert "etcd.distribution" in expected.remarks[-1]

@@ -3,14 +3,24 @@
 import msgspec
 import pytest
 
+from beehive.api.etcd import Turn, decode_turn, encode_turn
 from beehive.api.inventory import AGENT_CONNECTED
-from beehive.api.last_change import LAST_CHANGE
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.api.node import CONTROL_PLANE_LABEL, EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.api.nodeupgradejob import Verification
 from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.tasks import TaskReport
-from tests.support.fakes.jobs import phases, success
-from tests.support.taskmanager.controller import ControllerHarness
+from beehive.messages.kubernetes import SwapTurn
+from beehive.messages.tasks import (
+    FEATURES,
+    STOP_LEASE_FEATURE,
+    LeaseRequest,
+    RollBackTask,
+    StartTask,
+    StopLease,
+    TaskReport,
+)
+from tests.support.fakes.jobs import NEW, phases, success
+from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
 
@@ -190,12 +200,12 @@ async def test_node_that_the_gate_checked_needs_proof_that_its_member_is_healthy
         assert phases(cluster.status()) == {"a": result, "b": "Successful"}
 
 
-async def probe_two(cluster, times, silent=()):
+async def probe_two(cluster, times, silent=(), critical=()):
     for _ in range(times):
         await cluster.advance(13)
         now = cluster.environment.now()
         fields = {"nodes": ("a", "b"), "silent_nodes": silent, "observed_at": now, "valid_until": now + 55}
-        cluster.peers.publish(QuorumEvaluated(critical_nodes=(), voters=5, **fields))
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=critical, voters=5, **fields))
         await cluster.advance(2)
 
 
@@ -214,9 +224,12 @@ async def test_etcd_node_waits_for_the_host_of_a_deleted_job(
         cluster.apply("b", name="south", allow_quorum_loss=allowed)
         await probe_two(cluster, 1)
         cluster.delete()
-        await probe_two(cluster, 10)
+        if not has_begun:
+            await answer(cluster, "a", uid, 1)
+        await probe_two(cluster, 30)
         assert ("b#1" in cluster.started()) == (allowed or not has_begun)
-        await probe_two(cluster, 12)
+        await cluster.deliver("a", success(uid=uid))
+        await probe_two(cluster, 2)
         assert "b#1" in cluster.started()
 
 
@@ -235,6 +248,7 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
         assert cluster.entry("a").reason_code == "TimedOut"
         if then == "later job":
             cluster.connect("a")
+            await answer(cluster, "a", job.metadata.uid, 2)
             later = cluster.apply("a", name="again")
             await probe_two(cluster, 1)
             cluster.report_node("a", later.spec.version)
@@ -245,7 +259,7 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
         await probe_two(cluster, 2)
         if then != "later job":
             assert "b#1" not in cluster.started()
-            assert "a has timed out in the job north" in cluster.status("south").waiting
+            assert "a has the turn to go down, for the job north" in cluster.status("south").waiting
         if then == "reports":
             cluster.connect("a")
             cluster.report_node("a", job.spec.version)
@@ -255,9 +269,10 @@ async def test_etcd_node_waits_for_a_host_that_timed_out_while_its_member_runs(e
         elif then == "job deleted":
             cluster.delete()
         await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
-        if then == "job deleted":  # No inventory runs here, so the Node does not say whether the host is connected.
-            assert f"remove its Node's annotation {LAST_CHANGE}" in cluster.status("south").waiting
+        if then == "job deleted":
+            assert "beehive etcd end-turn" in cluster.status("south").waiting
             cluster.connect("a")
+            await answer(cluster, "a", job.metadata.uid, 2)
             await probe_two(cluster, 3)
         assert ("b#1" in cluster.started()) == (then != "reconnects")
 
@@ -275,7 +290,7 @@ def set_connection(cluster, name, is_connected):
     cluster.change_node(name)
 
 
-@pytest.mark.parametrize("then", ["member stops", "returns", "annotation removed"])
+@pytest.mark.parametrize("then", ["member stops", "returns", "annotation removed", "turn ended"])
 @pytest.mark.parametrize("erased_by", ["retry", "deletion"])
 async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_is_gone(environment, erased_by, then):
     cluster = ControllerHarness(environment, "a", "b")
@@ -296,9 +311,14 @@ async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_i
         cluster.apply("b", name="south")
         await probe_two(cluster, 3)
         assert "b#1" not in cluster.started()
-        assert f"remove its Node's annotation {LAST_CHANGE}" in cluster.status("south").waiting
+        assert "beehive etcd end-turn" in cluster.status("south").waiting
         if then == "returns":
+            cancels = len(cluster.cancelled())
             set_connection(cluster, "a", True)
+            await cluster.until(lambda: len(cluster.cancelled()) > cancels, "the host is asked")
+            await answer(cluster, "a", job.metadata.uid, 2)
+        elif then == "turn ended":
+            cluster.store.turn = ""
         elif then == "annotation removed":
             cluster.change_node("a", annotations={})
         await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
@@ -327,7 +347,7 @@ async def test_etcd_node_waits_for_a_host_that_says_it_is_busy(environment):
 
 
 @pytest.mark.parametrize("then", ["both are free", "their reports are lost"])
-async def test_two_busy_etcd_hosts_wait_for_each_other_but_not_for_ever(environment, then):
+async def test_two_busy_etcd_hosts_do_not_wait_for_each_other(environment, then):
     cluster = ControllerHarness(environment, "a", "b")
     cluster.connect("a", "b")
     async with cluster.run_controller():
@@ -338,11 +358,140 @@ async def test_two_busy_etcd_hosts_wait_for_each_other_but_not_for_ever(environm
             await answer(cluster, name, uid, 1, "Busy")
         cluster.edit("north", allow_quorum_loss=False)
         await probe_two(cluster, 10)
-        assert [cluster.entry(name).reason_code for name in "ab"] == ["Busy", "Busy"]
+        assert "b#1" not in cluster.started()
         if then == "both are free":
             await answer(cluster, "a", uid, 2)
-            await probe_two(cluster, 2)
-            assert cluster.entry("a").phase == "Pending"
             await answer(cluster, "b", uid, 2)
-        await probe_two(cluster, 2 if then == "both are free" else 13)
+        await probe_two(cluster, 2)
         assert sorted(cluster.entry(name).phase for name in "ab") == ["InProgress", "Pending"]
+
+
+# ---- the turn -------------------------------------------------------------------------------------------------------
+
+
+def two_servers(environment, features=FEATURES):
+    cluster = ControllerHarness(environment, "a", "b")
+    cluster.connect("a", "b", features=features)
+    return cluster
+
+
+def sent(cluster, kind):
+    cluster.collect_sent()
+    return [body for _, body in cluster.sent_to_nodes if isinstance(body, kind)]
+
+
+async def ask_to_stop(cluster, uid):
+    await cluster.deliver("a", LeaseRequest(job="north", uid=uid, attempt=1, action="Upgrade", stop_id="s", uptime=100))
+    await cluster.advance(1)
+
+
+async def test_unobserved_control_planes_go_one_at_a_time_until_each_is_ready_and_need_no_yes(environment):
+    cluster = two_servers(environment, features=(STOP_LEASE_FEATURE,))
+    async with cluster.run_controller():
+        for name in "ab":
+            cluster.change_node(name, labels={EDGE_LABEL: "", CONTROL_PLANE_LABEL: ""})
+        cluster.peers.publish(QuorumEvaluated(critical_nodes=(), known=False))
+        uid = cluster.apply("a", "b", concurrency=3, verify=Verification(node="None")).metadata.uid
+        await cluster.advance(60)
+        assert [start.spec.stop_lease_wait for start in sent(cluster, StartTask)] == [0]
+
+        cluster.report_node("a", NEW, ready=False)
+        await cluster.deliver("a", success(uid=uid))
+        await cluster.advance(60)
+        assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
+
+        cluster.report_node("a", NEW)
+        await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second one starts")
+
+
+async def test_turn_outlives_its_job_and_its_leader(environment):
+    cluster = two_servers(environment, features=())
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a").metadata.uid
+        await probe_two(cluster, 1)
+        cluster.delete()
+        await cluster.until(lambda: not cluster.store.jobs, "the job is gone")
+
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        cluster.apply("b", name="south")
+        await probe_two(cluster, 50)
+        assert cluster.started() == ["a#1"]
+
+        await cluster.deliver("a", success(uid=uid))
+        await cluster.advance(20)
+        assert decode_turn(cluster.store.turn).node == "a", "no probe has seen the cluster yet"
+        await probe_two(cluster, 2)
+        assert cluster.started() == ["a#1", "b#1"]
+
+
+@pytest.mark.parametrize("stored", [encode_turn(Turn(since="", member="c")), "damaged", None])
+@pytest.mark.parametrize("is_repair", [False, True])
+async def test_only_a_repair_starts_without_the_turn(environment, stored, is_repair):
+    cluster = two_servers(environment)
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        cluster.store.turn = stored
+        if stored is None:
+            cluster.peers.answer(SwapTurn, unreachable)
+
+        cluster.apply("a")
+        await probe_two(cluster, 30, silent=("a",) if is_repair else ())
+
+        assert [start.spec.stop_lease_wait for start in sent(cluster, StartTask)] == ([0] if is_repair else [])
+        assert is_repair or cluster.entry("a").phase == "Pending"
+
+
+@pytest.mark.parametrize("has_yes", [False, True])
+async def test_host_that_is_cut_off_keeps_the_turn_only_if_it_has_had_its_yes(environment, has_yes):
+    cluster = two_servers(environment)
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a").metadata.uid
+        await probe_two(cluster, 1)
+        if has_yes:
+            await ask_to_stop(cluster, uid)
+            await probe_two(cluster, 1)
+
+        cluster.disconnect("a")
+        cluster.delete()
+        await probe_two(cluster, 3)
+
+        assert bool(cluster.store.turn) == has_yes
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "a member dies", "the job is deleted"])
+async def test_yes_needs_a_probe_that_began_after_the_question(environment, meanwhile):
+    cluster = two_servers(environment)
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a").metadata.uid
+        await probe_two(cluster, 1)
+        await ask_to_stop(cluster, uid)
+        assert sent(cluster, StopLease) == []
+
+        if meanwhile == "the job is deleted":
+            cluster.delete()
+        await probe_two(cluster, 1, critical=("a",) if meanwhile == "a member dies" else ())
+
+        (lease,) = sent(cluster, StopLease)
+        assert bool(lease.refusal) == (meanwhile != "nothing")
+        assert round(lease.until) == (0 if lease.refusal else 100 + 14 + 10)
+
+
+async def test_rollback_after_a_failed_verification_waits_until_etcd_can_spare_the_node(environment):
+    cluster = two_servers(environment)
+    async with cluster.run_controller():
+        await probe_two(cluster, 1)
+        uid = cluster.apply("a", timeout_seconds=60, verify=Verification(timeout_seconds=30)).metadata.uid
+        await probe_two(cluster, 1)
+        cluster.report_node("a", NEW, ready=False)
+        await cluster.deliver("a", success(uid=uid))
+
+        await probe_two(cluster, 12, critical=("a",))
+        assert sent(cluster, RollBackTask) == []
+        assert "its rollback waits until etcd can spare it" in cluster.status().waiting
+
+        await probe_two(cluster, 1)
+        assert sent(cluster, RollBackTask)[0].spec.stop_lease_wait

@@ -3,7 +3,8 @@
 import msgspec
 import pytest
 
-from beehive.api.node import CORDON, EDGE_LABEL, ETCD_LABEL, Cordon
+from beehive.api.etcd import Turn
+from beehive.api.node import EDGE_LABEL, ETCD_LABEL
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.rules.model import PreparationProgress
 from tests.support.fakes.jobs import START, a_job, nodes, phases, success
@@ -125,8 +126,6 @@ def test_entry_shows_the_current_cause():
         assert job.status.node_status[0].reason == f"etcd needs this node for its quorum: {cause}"
 
 
-def test_etcd_node_waits_while_another_has_the_cordon_of_a_deleted_job():
-    cordon = msgspec.json.encode(Cordon(job="gone", uid="gone", attempt=1, was_unschedulable=False)).decode()
-    metadata = msgspec.structs.replace(MEMBERS["b"].metadata, annotations={CORDON: cordon})
-    members = {**MEMBERS, "b": msgspec.structs.replace(MEMBERS["b"], metadata=metadata)}
-    assert "b is still cordoned" in begun(a_job("a"), members, quorum=verdict()).status.waiting
+def test_etcd_node_waits_while_another_has_the_turn_of_a_deleted_job():
+    turn = Turn(since="", node="b", job="gone", uid="gone", attempt=1)
+    assert "b has the turn" in begun(a_job("a"), MEMBERS, quorum=verdict(), turn=turn).status.waiting

@@ -30,7 +30,7 @@ def job_for(*names, **spec):
 def test_control_plane_goes_first_and_agents_follow():
     nodes = cluster(a=K30, s1=K30, s2=K30)
     job = settled(job_for("a", "s1", "s2", version=K31), nodes=nodes)
-    assert phases(job.status) == {"a": "Pending", "s1": "InProgress", "s2": "InProgress"}
+    assert phases(job.status) == {"a": "Pending", "s1": "InProgress", "s2": "Pending"}
     assert "a: the control-plane nodes go first: s1, s2" in job.status.waiting
     done = {name: success(to_version=K31) for name in ("s1", "s2")}
     assert phases(settled(job, nodes=cluster(a=K30, s1=K31, s2=K31), node_reports=done).status)["a"] == "InProgress"
