@@ -110,6 +110,16 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """While the cloud watches the target, which Pods have stopped or keep crashing since its last change."""
 
     @property
+    def keeps_counts(self) -> bool:
+        """Whether the agent answers with counts, as it does from release 0.7.0 on."""
+        return self.usual_absence is not None
+
+    @property
+    def owes_counts(self) -> bool:
+        """Whether the agent has counted something that the cloud has yet to ask for."""
+        return self.keeps_counts and self.counts is None
+
+    @property
     def is_broken(self) -> bool:
         return self.state in (DOWN, UNHEALTHY)
 

@@ -90,7 +90,7 @@ def _count(number: int, noun: str) -> str:
 
 def is_new_host(health: Health) -> bool:
     """Return whether the host's habits are not known, because it is new or its agent is too old to count."""
-    return health.usual_absence is None or health.is_new
+    return not health.keeps_counts or health.is_new
 
 
 def usual_absence(health: Health | None) -> int:

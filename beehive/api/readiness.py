@@ -62,7 +62,7 @@ def find_lapse(seen: SoakingHost, start: str, now: float, unchanged: Callable[[]
         return Lapse.CERTAIN
     if not seen.is_soaking:
         return None
-    if health.usual_absence is not None and health.counts is None:
+    if health.owes_counts:
         return Lapse.SUSPECTED
     if seen.is_ready and health.counts and health.counts.has_wrong_clock:  # The kubelet has dated the change.
         return None

@@ -36,3 +36,27 @@ def tolerance(text: str) -> Tolerance:
         if _PERCENT.fullmatch(text):
             return Tolerance(*(Decimal(text[:-1]) / 100).as_integer_ratio())
     raise ValueError("it is neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%")
+
+
+class Usage(NamedTuple):
+    """How much of a tolerance some hosts use."""
+
+    tolerated: int
+    used: int
+
+    @property
+    def is_within(self) -> bool:
+        return self.used <= self.tolerated
+
+    @property
+    def spare(self) -> int:
+        """How many further hosts may fail."""
+        return max(0, self.tolerated - self.used)
+
+    def plus(self, further: int) -> "Usage":
+        return Usage(self.tolerated, self.used + further)
+
+
+def weigh(text: str, used: int, total: int, *, has_control_plane: bool = False) -> Usage:
+    """Compare `used` of `total` hosts with a tolerance. A kubeadm control plane among them is never tolerated."""
+    return Usage(0 if has_control_plane else tolerance(text).max_failures(total), used)

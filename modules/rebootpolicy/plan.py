@@ -20,7 +20,7 @@ from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPol
 from beehive.api.noderollout import READY, STALLED
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.rollout_records import selector_annotation
-from beehive.api.tolerance import tolerance
+from beehive.api.tolerance import Usage, weigh
 from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of, waits_of
 from beehive.environment import rfc3339
 from beehive.messages.tasks import WatchHealth
@@ -73,14 +73,14 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     by_obstacle = sort_pending_hosts(status, observed)
     due = by_obstacle.pop(None, [])
     failed = _list_failed(status)
-    spare_failures = tolerance(template.failure_tolerate).max_failures(len(observed.selected)) - len(failed)
+    usage = weigh(template.failure_tolerate, len(failed), len(observed.selected))
     left_alone = sum(map(len, by_obstacle.values()))
     status = with_stuck_hosts(replace(status, pending=len(due) + left_alone, failed=len(failed)), observed)
 
     pause_end = find_pause_end(status, template, observed.now)
     newest_job = jobs.get(status.last_job)
-    phase, waits = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=spare_failures >= 0)
-    awaited = find_awaited(status, spare_failures)
+    phase, waits = _find_phase(policy, status, newest_job, due, pause_end, is_tolerated=usage.is_within)
+    awaited = find_awaited(status, usage)
     refusal = _find_refusal(policy, newest_job, observed.now)
     if phase == api.REBOOTING and (obstacle := awaited or _describe_rejection(refusal or observed.rejection, open_job)):
         waits = [obstacle]
@@ -93,10 +93,10 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
 
     if open_job:
         is_outdated = _is_outdated(policy, open_job, due, observed.now)
-        return _steer(decision, open_job, spare_failures, must_close=phase != api.REBOOTING or is_outdated)
+        return _steer(decision, open_job, usage, must_close=phase != api.REBOOTING or is_outdated)
     if phase != api.REBOOTING or pause_end or awaited or refusal:
         return decision
-    return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, spare_failures))
+    return replace(decision, create=_build_job(policy, status.last_job + 1, template, due, usage.spare))
 
 
 # ---- the status -----------------------------------------------------------------------------------------------------
@@ -291,16 +291,16 @@ def _is_outdated(policy: NodeRebootPolicy, job: NodeUpgradeJob, due: Sequence[st
     return has_further_hosts and is_old and not job.status.in_progress
 
 
-def _steer(decision: Decision, job: NodeUpgradeJob, spare_failures: int, *, must_close: bool) -> Decision:
+def _steer(decision: Decision, job: NodeUpgradeJob, usage: Usage, *, must_close: bool) -> Decision:
     """Halt the open job, make it wait, or let it start further hosts until one more has been rebooted.
 
     The successor of a job that must close is created in a later pass, once that job is gone.
     """
-    if must_halt(decision.status, spare_failures):
+    if must_halt(decision.status, usage):
         decision = _with_clearance(decision, job, api.HALTED)
     elif not must_close:
         rebooted = sum(entry.phase == job_api.SUCCESSFUL for entry in job.status.node_status or ())
-        must_wait = find_awaited(decision.status, spare_failures)
+        must_wait = find_awaited(decision.status, usage)
         decision = _with_clearance(decision, job, "" if must_wait else str(rebooted))
     return _close(decision, job) if must_close else decision
 

@@ -13,6 +13,7 @@ from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy,
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
+from beehive.api.tolerance import Usage
 from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from beehive.environment import parse_time, rfc3339
 from beehive.messages.health_requests import WATCH_MARGIN
@@ -127,12 +128,12 @@ def observe_rebooted(
     return replace(status, hosts=tuple(records) or None), requests
 
 
-def find_awaited(status: RebootPolicyStatus, spare_failures: int) -> WaitStatus | None:
+def find_awaited(status: RebootPolicyStatus, usage: Usage) -> WaitStatus | None:
     """Say for which rebooted hosts the next one must wait. Those in doubt count against the tolerance."""
     by_name = {record.name: record.soak for record in status.hosts or () if record.soak and record.soak.since}
     open_soaks = {name: soak for name, soak in by_name.items() if not (soak.is_clear or soak.failure)}
     doubts = {name: soak.doubt for name, soak in open_soaks.items() if soak.doubt}
-    if len(doubts) > max(0, spare_failures):
+    if doubts and not usage.plus(len(doubts)).is_within:
         message = f"rebooted, but not seen to be healthy ({doubts[min(doubts)]})"
         return wait_of(WaitCode.OBSERVING, message, list(doubts), remedy="to go on anyway, resume the policy")
     ends = [soak.due for soak in open_soaks.values() if not soak.doubt]
@@ -141,10 +142,10 @@ def find_awaited(status: RebootPolicyStatus, spare_failures: int) -> WaitStatus 
     return wait_of(WaitCode.PAUSE, f"pausing between nodes until {max(ends) or 'the rebooted host has reported'}")
 
 
-def must_halt(status: RebootPolicyStatus, spare_failures: int) -> bool:
+def must_halt(status: RebootPolicyStatus, usage: Usage) -> bool:
     """Return whether the failed and doubtful hosts exceed the tolerance. Every soak begins without an answer."""
     doubts = (record.soak.doubt for record in status.hosts or () if record.soak and record.failure is None)
-    return sum(doubt not in ("", soaks.UNANSWERED) for doubt in doubts) > spare_failures
+    return not usage.plus(sum(doubt not in ("", soaks.UNANSWERED) for doubt in doubts)).is_within
 
 
 def _learn_from_job(

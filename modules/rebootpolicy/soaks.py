@@ -101,7 +101,7 @@ def _judge_absence(
 def _judge_target(soak: HostSoak, name: str, health: Health, pause: int, now: float) -> _Finding:
     began = parse_time(soak.since)
     # Without an answer, a failure is dated by the host's clock, and may be from before the reboot.
-    if health.asked_at < began or (health.usual_absence is not None and health.counts is None):
+    if health.asked_at < began or health.owes_counts:
         return _Finding(doubt=UNANSWERED, must_ask=True)
     counts = health.counts and health.counts.since_reboot
     longer_soak = max(pause, _MIN_SOAK_AFTER_DOUBT)

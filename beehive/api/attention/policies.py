@@ -13,7 +13,7 @@ from beehive.api.node import Node, hold_of
 from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
 from beehive.api.noderollout import STALLED
 from beehive.api.selection import selected
-from beehive.api.tolerance import tolerance
+from beehive.api.tolerance import weigh
 from beehive.api.warnings import listed
 from beehive.environment import parse_time
 
@@ -67,7 +67,7 @@ def _find_unproved(policy: NodeRebootPolicy, size: int, now: float) -> Problem |
         if (soak := record.soak) and soak.is_interrupted and not (soak.is_proved or soak.failure)
     }
     overdue = [name for name, end in ends.items() if now >= end + PATIENCE]
-    if not overdue or len(overdue) + status.failed <= tolerance(spec.failure_tolerate).max_failures(size):
+    if not overdue or weigh(spec.failure_tolerate, len(overdue) + status.failed, size).is_within:
         return None
     cause = f"the rebooted {listed(overdue)} cannot prove the kernel, because of too many interruptions"
     resume = f"beehive reboot-policy resume {policy.metadata.name}"

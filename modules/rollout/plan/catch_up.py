@@ -32,7 +32,7 @@ from modules.rollout.plan.classify import (
     UPDATED,
     Snapshot,
 )
-from modules.rollout.plan.evidence import Evidence, max_failures
+from modules.rollout.plan.evidence import Evidence, weigh_hosts
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
@@ -101,14 +101,14 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     """
     total = len(snapshot.selected)
     failed = sorted(name for name in snapshot.index.by_stage[CATCH_UP_STAGE][FAILED] if name in snapshot.selected)
-    tolerated = max_failures(snapshot, total, failed)
-    if failure := find_failure(snapshot, CATCH_UP_STAGE, failed, tolerated, total):
+    usage = weigh_hosts(snapshot, failed, total)
+    if failure := find_failure(snapshot, CATCH_UP_STAGE, failed, usage, total):
         return Step(reason=failure.reason, failure=failure)
     due = list(filter(snapshot.is_available, snapshot.filter(names, DUE)))
     if not due and not snapshot.find_open_jobs(CATCH_UP_STAGE):
         return None
     spec = (lambda: build_upgrade_spec(snapshot, due)) if due else None
-    spare = max(0, tolerated - len(failed) - len(snapshot.index.by_stage[CATCH_UP_STAGE][SILENT]))
+    spare = usage.plus(len(snapshot.index.by_stage[CATCH_UP_STAGE][SILENT])).spare
     return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), spare, spec)
 
 

@@ -13,7 +13,7 @@ from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, StageStatus
 from beehive.api.presence import Presence
 from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.tolerance import tolerance
+from beehive.api.tolerance import Usage, weigh
 from beehive.api.waits import WaitCode, wait_of
 from beehive.api.warnings import listed
 from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
@@ -28,11 +28,10 @@ _MAX_REMEMBERED = 1000
 """The most failed hosts of one stage whose recovery the status has room for."""
 
 
-def max_failures(snapshot: Snapshot, base: int, counted: Iterable[str] = ()) -> int:
-    """Return how many of `base` hosts are tolerated. That is none if a control plane is among the `counted` ones."""
-    if any(snapshot.nodes[name].is_control_plane for name in counted):
-        return 0
-    return tolerance(snapshot.template.failure_tolerate).max_failures(base)
+def weigh_hosts(snapshot: Snapshot, names: Collection[str], base: int) -> Usage:
+    """Compare these hosts with the rollout's tolerance, as a share of `base` hosts."""
+    has_control_plane = any(snapshot.nodes[name].is_control_plane for name in names)
+    return weigh(snapshot.template.failure_tolerate, len(names), base, has_control_plane=has_control_plane)
 
 
 class Evidence:
@@ -56,16 +55,16 @@ class Evidence:
     def find(self, *findings: Finding) -> list[str]:
         return sorted(name for finding in findings for name in self._by_finding[finding])
 
-    def spare(self, further: Collection[str] = ()) -> int:
-        """Return what the failed and the bad hosts leave of the tolerance, if these further ones use it too."""
-        counted = [*self._failed, *self._by_finding[Finding.BAD]]
-        used = len(counted) + sum(self.verdicts[name].weight for name in further)
-        return max_failures(self.snapshot, self._base, [*counted, *further]) - used
+    def weigh(self, further: Collection[str] = ()) -> Usage:
+        """Compare the failed hosts, the bad ones and these further ones with the tolerance."""
+        usage = weigh_hosts(self.snapshot, [*self._failed, *self._by_finding[Finding.BAD], *further], self._base)
+        # In a sample, a verdict stands for several hosts or for none.
+        return usage.plus(sum(self.verdicts[name].weight - 1 for name in further))
 
     def find_failure(self, stage: str) -> Failure | None:
         """Return the stage's failure if the bad hosts exceed the tolerance, or if all hosts are bad."""
         bad = self.find(Finding.BAD)
-        if not bad or (self.spare() >= 0 and len(bad) < self._upgraded):
+        if not bad or (self.weigh().is_within and len(bad) < self._upgraded):
             return None
         why = self._explain_target(bad)
         count = f"{len(bad):,} of {self._upgraded:,} nodes"
@@ -76,7 +75,7 @@ class Evidence:
         """Return why no further node may start: the hosts that are bad, down or unusually absent are too many."""
         unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.REPEATING)
         names = sorted((*self.find(Finding.BAD), *unsteady))
-        if not names or (self.spare(unsteady) >= 0 and len(names) < self._upgraded):
+        if not names or (self.weigh(unsteady).is_within and len(names) < self._upgraded):
             return None
         if absent := self.find(Finding.ABSENT):
             step = wait_for_absent(self.snapshot, absent, "no further node starts until these hosts return")

@@ -13,6 +13,7 @@ from beehive.api.noderollout import Failure
 from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.rollout_records import JobRelease
+from beehive.api.tolerance import Usage
 from beehive.api.version import is_newer
 from beehive.api.waits import WaitCode, WaitStatus, wait_of, waits_of
 from beehive.api.warnings import listed
@@ -95,7 +96,7 @@ class _Needs(NamedTuple):
 def _find_needs(snapshot: Snapshot, name: str) -> _Needs:
     seen = snapshot.nodes[name]
     # An agent older than 0.7.0 refuses any digest for packages from a repository, and does not say that it has those.
-    is_old = seen.health is None or seen.health.usual_absence is None
+    is_old = seen.health is None or not seen.health.keeps_counts
     return _Needs(
         is_downgrade=snapshot.template.allow_downgrade or is_newer(seen.version, snapshot.status.version),
         is_down_for_repair=not seen.is_ready and snapshot.needs_repair(seen),
@@ -160,10 +161,10 @@ def wait_for_jobs(open_jobs: Sequence[OwnedJob]) -> Step:
     return Step(reason=RolloutReason.FINISHING, waits=[wait, *waits_of(open_jobs[0].job.status)])
 
 
-def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerated: int, total: int) -> Failure | None:
+def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], usage: Usage, total: int) -> Failure | None:
     """Return the failure if too many nodes failed, or if a job of this attempt was invalid or aborted by hand."""
-    if len(failed) > tolerated:
-        limit = f"more than the {tolerated:,} tolerated" if tolerated else "and no failure is tolerated"
+    if not usage.is_within:
+        limit = f"more than the {usage.tolerated:,} tolerated" if usage.tolerated else "and no failure is tolerated"
         message = f"{len(failed):,} of {total:,} nodes failed, {limit}: {describe_nodes(snapshot, failed)}"
         return Failure(stage=stage, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     for owned in (candidate for candidate in snapshot.jobs if candidate.stage == stage):

@@ -11,6 +11,7 @@ from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageSt
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.tolerance import weigh
 from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
@@ -224,8 +225,9 @@ def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
     failed = snapshot.index.by_stage[row.name][FAILED]
     host_faults = sum(snapshot.find_reason_code(name) in retries.HOST_FAULTS for name in failed)
     blamed = len(failed) - host_faults + row.unhealthy
+    usage = weigh(snapshot.template.failure_tolerate, blamed, row.total)
     has_no_healthy_node = 0 < row.upgraded <= row.unhealthy
-    return not host_faults or has_no_healthy_node or blamed > evidence.max_failures(snapshot, row.total)
+    return not host_faults or has_no_healthy_node or not usage.is_within
 
 
 def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> RolloutStatus:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from beehive.api.rollout_reasons import RolloutReason
 from modules.rollout.plan.classify import FAILED, UPDATED, Snapshot
-from modules.rollout.plan.evidence import max_failures
+from modules.rollout.plan.evidence import weigh_hosts
 from modules.rollout.plan.model import Step, waiting_step
 
 _MAX_LISTED = 1000
@@ -28,7 +28,7 @@ def find_pause(snapshot: Snapshot) -> Step | None:
     index = snapshot.index
     broken = sorted(index.left_broken)
     reached = len(index.of_predecessors) + len(index.by_state[UPDATED]) + len(index.by_state[FAILED])
-    if len(broken) <= max_failures(snapshot, reached, broken):
+    if weigh_hosts(snapshot, broken, reached).is_within:
         return None
     step = waiting_step(
         RolloutReason.TARGETS_DOWN,

@@ -106,7 +106,7 @@ def _expect_proof(evidence: Evidence) -> float:
     first = min(verdict.due for verdict in verdicts.values())
     latest_first = sorted(evidence.find(*_OPEN), key=lambda name: -verdicts[name].due)
     tolerated = bisect_left(
-        range(len(latest_first)), True, key=lambda last: evidence.spare(latest_first[: last + 1]) < 0
+        range(len(latest_first)), True, key=lambda last: not evidence.weigh(latest_first[: last + 1]).is_within
     )
     return max(first, verdicts[latest_first[tolerated]].due) if tolerated < len(latest_first) else first
 
@@ -173,7 +173,7 @@ def _find_doubted(soak: _Soak) -> list[str]:
     evidence = soak.evidence
     doubted = evidence.find(*_DOUBTS)
     has_others = evidence.find(Finding.PROVED, Finding.RUNNING, Finding.AWAY, Finding.ASKED)
-    return doubted if _needs_proof(soak) and (evidence.spare(doubted) < 0 or not has_others) else []
+    return doubted if _needs_proof(soak) and not (has_others and evidence.weigh(doubted).is_within) else []
 
 
 # ---- what a stage waits for -----------------------------------------------------------------------------------------
@@ -259,7 +259,7 @@ def _hosts_have_answered(soak: _Soak) -> Step | None:
             RolloutReason.CHECKING, "waiting for a last report on its health", evidence.find(Finding.ASKED)
         )
         return replace(step, wake_at=answers_due)
-    if evidence.find(Finding.PROVED) and evidence.spare(unproved) >= 0:
+    if evidence.find(Finding.PROVED) and evidence.weigh(unproved).is_within:
         return None
     if unanswered := evidence.find(Finding.ASKED):
         return replace(_wait_for_unknown(soak, unanswered, RolloutReason.HEALTH_UNKNOWN), doubted=unanswered)

@@ -38,7 +38,7 @@ from modules.rollout.plan.classify import (
     Snapshot,
     is_in_scope,
 )
-from modules.rollout.plan.evidence import Evidence, max_failures, of_stage, wait_for_absent
+from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent, weigh_hosts
 from modules.rollout.plan.jobs import JOB_SIZE
 from modules.rollout.plan.model import Step, earliest, waiting_step
 from modules.rollout.plan.next_job import (
@@ -143,7 +143,7 @@ def _continue_jobs(snapshot: Snapshot, share: Share, evidence: Evidence) -> Step
         if not (share.wanted or queued or share.counts[IN_PROGRESS]):
             return pause
     spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
-    spare = max(0, evidence.spare(evidence.find(Finding.ABSENT)))
+    spare = evidence.weigh(evidence.find(Finding.ABSENT)).spare
     return continue_jobs(snapshot, share.stage.name, share.queued, spare, spec, share.reached)
 
 
@@ -198,9 +198,9 @@ def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, wa
 def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> Failure | None:
     """Return the failure that the stage's jobs amount to. Nodes that were changed by hand use the same tolerance."""
     failed = share.find(FAILED) if row.failed else []
-    tolerated = max_failures(snapshot, row.total, failed)
-    failure = find_failure(snapshot, row.name, failed, tolerated, row.total)
-    return failure or (fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None)
+    usage = weigh_hosts(snapshot, failed, row.total)
+    failure = find_failure(snapshot, row.name, failed, usage, row.total)
+    return failure or (None if usage.plus(row.rolled_back).is_within else fail_by_hand(snapshot, share))
 
 
 def fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:

@@ -11,15 +11,15 @@ from msgspec.structs import replace
 
 from beehive.api import proof, readiness
 from beehive.api.health import NOT_CONNECTED
-from beehive.api.inventory import Health, RunCounts
+from beehive.api.inventory import Health
 from beehive.api.node import Node, ready_changed_at
 from beehive.api.noderollout import NodeSoak, StageStatus
 from beehive.api.presence import Presence
 from beehive.api.version import same
 from beehive.environment import parse_time, rfc3339
-from modules.rollout.plan import soak_clock
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.old_agents import Reader, Reading, time_recovery
 
 UNANSWERED = "its agent has not answered"
 _MAX_TIMED = 500
@@ -96,10 +96,10 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     if verdict is None or verdict.finding is not Finding.BAD or health is None:
         return verdict or judge_readiness(snapshot, name)
     # Only an answer tells a host that has recovered long ago from one that has just failed again.
-    if health.usual_absence is not None and health.counts is None and seen.can_answer and not health.is_broken:
+    if health.owes_counts and seen.can_answer and not health.is_broken:
         return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
     now = snapshot.observed.now
-    memory, due = _time_recovery(
+    memory, due = time_recovery(
         stored or NodeSoak(name=name, failed_at=int(now)), seen, health, snapshot.longest_soak, now
     )
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
@@ -109,21 +109,6 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
             memory=memory
         )
     return verdict._replace(memory=memory, due=due if is_recovering else math.inf)
-
-
-def _time_recovery(
-    clock: NodeSoak, seen: ObservedNode, health: Health, length: int, now: float
-) -> tuple[NodeSoak, float]:
-    """Return what to remember of a failed host, and when it will have recovered if it keeps running."""
-    if health.counts:
-        missing = proof.missing_recovery(health.counts, length)
-        return replace(clock, recovered=clock.recovered and missing <= 0), health.asked_at + missing
-    if clock.failed_at < health.failed_at and (health.asked_at or health.failed_at <= now):
-        clock = NodeSoak(name=clock.name, failed_at=max(int(now), health.failed_at))
-    if clock.recovered or health.usual_absence is not None:
-        return clock, math.inf
-    clock = replace(clock, since=None, seconds=0) if health.is_broken else soak_clock.advance(clock, seen, now, None)
-    return clock, parse_time(clock.since) + length - clock.seconds if clock.since else math.inf
 
 
 class SoakJudge:
@@ -141,7 +126,8 @@ class SoakJudge:
         self._unhealthy = frozenset(row.unhealthy_nodes or ())
         self._stride = 2 ** max(0, math.ceil(math.log2(len(names) / _MAX_TIMED)))
         observed_at = parse_time(row.observed_time)
-        self._unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
+        unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
+        self._reader = Reader(length, self._now, unobserved_from)
         self.suspected: list[str] = []
         """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
         self.uses_clocks = False
@@ -157,7 +143,7 @@ class SoakJudge:
         health = seen.health
         if self._now >= self._end or name in self._stored or name in self._unhealthy:
             return False
-        if health is None or health.usual_absence is None or health.counts or health.is_booting or health.pods:
+        if health is None or not health.owes_counts or health.is_booting or health.pods:
             return False
         if seen.presence is not Presence.PRESENT or seen.is_unusually_absent or seen.has_faulty_target:
             return False
@@ -200,59 +186,30 @@ class SoakJudge:
         return [seen.node for seen in present if not same(seen.version, self._snapshot.status.version)]
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
-        health = seen.health
-        due = self._end if start == self._start else parse_time(start) + self._length
-        if health is None:  # Only its Node shows anything.
-            return Verdict(Finding.PROVED if self._now >= due else Finding.RUNNING, due=due)
-        memory = self._stored.get(name)
-        has_clock = bool(health.host) and health.usual_absence is None
-        if has_clock:
-            memory, due = self._read_clock(memory, NodeSoak(name=name, since=start), seen, due)
-        elif health.counts:
-            memory, due = self._apply(memory or NodeSoak(name=name), health.counts, health.asked_at)
-            # Release 0.6.0 continues from these seconds after a downgrade. Tenths of the soak cause few writes.
-            tenths = math.ceil(10 * max(0.0, due - health.asked_at) / max(1, self._length))
-            memory = replace(memory, since=None, seconds=self._length * max(0, 10 - tenths) // 10)
-        elif health.host and (memory or not seen.is_soaking):
-            memory = memory or NodeSoak(name=name)
-            due = 0.0  # It has counted something that the cloud has yet to hear.
-        verdict = self._conclude(name, seen, memory, due, is_suspected=is_suspected)
-        if verdict.finding is Finding.PROVED and health.host:
-            memory = replace(memory or NodeSoak(name=name, since=start), proved=True)
-        rests_on_memory = not seen.is_soaking or (
-            has_clock and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)
-        )
-        return self._sample(name, verdict, memory, rests_on_memory=rests_on_memory)
+        end = self._end if start == self._start else parse_time(start) + self._length
+        reading = self._reader.read(seen, self._stored.get(name), start, end)
+        self.uses_clocks |= reading.is_timed_by_cloud
+        verdict = self._conclude(name, seen, reading.memory, reading.due, is_suspected=is_suspected)
+        if verdict.finding is Finding.PROVED and seen.health and seen.health.host:
+            reading = reading._replace(memory=replace(reading.memory or NodeSoak(name=name, since=start), proved=True))
+        return self._sample(name, seen, verdict, reading)
 
-    def _sample(self, name: str, verdict: Verdict, memory: NodeSoak | None, *, rests_on_memory: bool) -> Verdict:
+    def _sample(self, name: str, seen: ObservedNode, verdict: Verdict, reading: Reading) -> Verdict:
+        """Remember only a sample of a large stage. A verdict that rests on memory then stands for several hosts."""
         # The hash of the name selects the same sample in every pass.
         is_timed = self._stride == 1 or zlib.crc32(name.encode()) % self._stride == 0
-        if rests_on_memory:
+        rests_on_clock = reading.is_timed_by_cloud and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)
+        if rests_on_clock or not seen.is_soaking:
             verdict = verdict._replace(weight=self._stride if is_timed else 0)
-        return verdict._replace(memory=memory) if memory and is_timed else verdict
-
-    def _read_clock(
-        self, stored: NodeSoak | None, new: NodeSoak, seen: ObservedNode, due: float
-    ) -> tuple[NodeSoak | None, float]:
-        """Return the clock of a host without counts, which it needs only once it is interrupted, and when it is due."""
-        self.uses_clocks = True
-        clock = soak_clock.advance(stored or new, seen, self._now, self._unobserved_from)
-        if clock == new:
-            return None, due
-        return self._apply(clock, soak_clock.read(clock, parse_time(new.since), self._now), int(self._now))
-
-    def _apply(self, memory: NodeSoak, counts: RunCounts, counted_at: float) -> tuple[NodeSoak, float]:
-        """Return the memory with what the counts show, and when the host has its proof if it keeps running."""
-        missing = proof.missing_seconds(counts, self._length)
-        excess = proof.describe_excess(counts, self._length) if missing > 0 else None
-        return replace(memory, proved=memory.proved and missing <= 0, excess=excess or ""), counted_at + missing
+        return verdict._replace(memory=reading.memory) if is_timed else verdict
 
     def _conclude(
         self, name: str, seen: ObservedNode, memory: NodeSoak | None, due: float, *, is_suspected: bool
     ) -> Verdict:
         """Return the first verdict that applies to a host which is neither bad, down nor unusually absent."""
         health = seen.health
-        assert health
+        if health is None:  # Only its Node shows anything.
+            return Verdict(Finding.PROVED if self._now >= due else Finding.RUNNING, due=due)
         excess = memory.excess if memory else ""
         if seen.presence is not Presence.PRESENT:
             if memory and memory.proved and not seen.can_answer:
@@ -264,10 +221,13 @@ class SoakJudge:
             return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
         if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):
             return Verdict(Finding.UNKNOWN, unknown, self._end if self._now < self._end else math.inf)
-        has_counts = health.counts is not None or health.usual_absence is None
-        if is_suspected or not (seen.can_answer and has_counts and health.asked_at >= due):
+        if is_suspected or not _has_answered(seen, health, due):
             return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
         return Verdict(Finding.PROVED, due=0.0)
+
+
+def _has_answered(seen: ObservedNode, health: Health, due: float) -> bool:
+    return seen.can_answer and not health.owes_counts and health.asked_at >= due
 
 
 def _is_back_without_counts(seen: ObservedNode) -> bool:
