@@ -4,12 +4,14 @@ import shutil
 
 from msgspec.structs import replace
 
+from beehive.errors import UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import Plan, Record, save_record
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.health.probes import ProbeSpec
 from modules.upgrader.host.host import Host
 from tests.support.year.unit import SimulatedUnit
 
@@ -56,7 +58,14 @@ class _Host(Host):
         return self._clock() - self.services.started_at if status.pid else 0.0
 
     def probes(self, status):
-        return ()
+        return (ProbeSpec("ready", "http", ()),) if self.services.has_probe else ()
+
+    def prober(self, status):
+        return self._probe
+
+    def _probe(self, _spec):
+        if self.services.probe_faults:
+            raise UnavailableError("HTTP status 503")
 
 
 class _Hosts(Hosts):
@@ -113,6 +122,7 @@ class ObservedService:
             ),
             reboot_from=self._host.boot() if work else "",
             number=self._attempts,
+            probes=self._host.probes(None),
             target=target or layout.target,
             result=AttemptResult("Upgrade", True, "", "", to_version=new),
         )

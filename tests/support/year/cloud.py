@@ -96,6 +96,7 @@ class _Informer(MemoryInformer):
         store.writes.clear()
 
     def tell(self, changed, name, uid):
+        self._cloud.on_event()
         if isinstance(changed, NodeUpgradeJob) and changed.kind != KIND and name in self.store.jobs:
             self.endpoint.publish(OtherJobChanged(job=changed))
         else:
@@ -180,6 +181,7 @@ class Cloud:
         self.rollouts = {}
         self.hosts = {}
         self.on_rollout = lambda old, new: None
+        self.on_event = lambda: None
         self.channel = self.query = None
         self.further_modules = dict
         self.hub = self._informer = self._process = None
@@ -220,6 +222,7 @@ class Cloud:
         assert "internal error" not in self._process.modules["rollout"].warning
 
     def _publish(self, event):
+        self.on_event()
         if self._informer and self._informer.endpoint:
             self._informer.endpoint.publish(event)
 

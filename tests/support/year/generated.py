@@ -38,7 +38,7 @@ EFFECTS = {
     "lost link": "lost link",
 }
 """By effect of a bad release, the kind of event that it causes."""
-_HABITS = ("exit", "restart", "shutdown", "power cut", "lost link")
+HABITS = ("exit", "restart", "shutdown", "power cut", "lost link")
 _RUNNING_SOAKS = 4
 """A case ends once the stage's hosts have run for so many soaks, or after ten soaks of a bad release, or
 after `_LIMIT`."""
@@ -164,7 +164,7 @@ class LivingHost(Host):
                 self.service.unit.kill_after_stop_timeout()
                 self.start_service()
             else:
-                await self.suffer(EFFECTS[fault.effect], fault.rhythm.length, self.caused)
+                await self.suffer(EFFECTS.get(fault.effect, fault.effect), fault.rhythm.length, self.caused)
             await self.run_for(fault.rhythm.draw(random))
 
     def is_harmed(self, soak):
@@ -212,6 +212,8 @@ class GeneratedFleet:
     is_registry_up = True
     first_version = OLD
     idle_interval = HOUR
+    size = None
+    """The number of hosts, unless it is one more than the canaries."""
 
     def __init__(self, seed, directory, effect=None):
         self.seed, self.directory, self.faults = seed, directory, {}
@@ -236,7 +238,7 @@ class GeneratedFleet:
     async def _live(self):
         self.cloud = Cloud(virtual_environment())
         self.cloud.on_rollout = self._note_status
-        for number in range(self.canaries + 1):
+        for number in range(self.size or self.canaries + 1):
             self._add_host(f"edge-{number}")
         self.cloud.hub = _IdleHub()
         await asyncio.sleep(self.past)
@@ -258,7 +260,7 @@ class GeneratedFleet:
         host.power_on()
         if random.random() < 0.4:
             self.start(host.keep_hours(Random(random.random())))
-        for kind in _HABITS:
+        for kind in HABITS:
             if random.random() < 0.3:
                 interval = spread(random, max(900, self.soak / 10), 100 * self.soak)
                 rhythm = Rhythm(interval, random.random() < 0.5, spread(random, 20, min(interval, 6 * HOUR)))

@@ -23,6 +23,9 @@ class SimulatedUnit:
     def __init__(self, clock):
         self._clock = clock
         self._journal = []
+        self.has_probe = False
+        self.probe_faults = 0
+        """The number of causes for which its probe fails now."""
         self.boot()
 
     def boot(self):
