@@ -33,6 +33,13 @@ HOST_RECOVERING = "Recovering"
 HOST_UNCLEAN_BOOT = "UncleanBoot"
 """The same after a boot that no shutdown preceded."""
 HOST_SHUTTING_DOWN = "ShuttingDown"
+CRASHES = "crashes"
+FAILED_PROBES = "failed_probes"
+MISSED_PROBES = "missed_probes"
+"""A probe has begun to fail, which is no failure yet."""
+BURST_LENGTHS = (600, 450, 300, 150, 60, 30, 15)
+"""The seconds that a burst may last. A host counts for each, because it does not know the soak of a later rollout."""
+MAX_RECENT_FAULTS = 16
 
 
 class Counts(Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
@@ -48,6 +55,21 @@ class Counts(Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
     """The times that the service has ended cleanly by itself."""
     restarts: int = 0
     """The ends that were requested of systemd, or by `RuntimeMaxSec`."""
+    detailed_seconds: int = 0
+    """The part of `seconds` in which the following were counted too, which release 0.7.0 does not do."""
+    crashes: int = 0
+    failed_probes: int = 0
+    """The times that it has become `Unhealthy`. One that lasts counts again after 5, 10, 20 minutes and so on."""
+    repeated_lost_links: tuple[int, ...] = ()
+    """For each of the `BURST_LENGTHS`, how many of the lost links have only continued a burst."""
+    repeated_restarts: tuple[int, ...] = ()
+
+
+class RecentFault(Struct, frozen=True, gc=False):
+    """A crash, a failed probe or a missed one, so many seconds before the answer."""
+
+    kind: str
+    age: int
 
 
 class ChangeCounts(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -71,6 +93,8 @@ class RunCounts(ChangeCounts, frozen=True, kw_only=True, rename="camel", omit_de
     """The seconds since the host last returned from a boot or a lost link, if this run of the agent has seen one."""
     has_wrong_clock: bool = False
     """Whether the host's clock differs from the cloud's or has been set back, so that its timestamps say nothing."""
+    recent: tuple[RecentFault, ...] = ()
+    """The last faults that this run of the agent has seen, oldest first."""
 
 
 class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -108,6 +132,16 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """Whether the target still has time to come back after a boot of either kind."""
     pods: str = ""
     """While the cloud watches the target, which Pods have stopped or keep crashing since its last change."""
+    failure_kind: str = ""
+    """The field of `Counts` that has counted `failure`. It is empty if the agent or its hub is older than 0.8.0."""
+    is_idle: bool = False
+    """Whether it is `Down` because it was stopped or starts on demand, although it has had a failure earlier."""
+    is_back: bool = False
+    """Whether it works again, and `state` only waits to see that this lasts."""
+    harm: str = ""
+    """The kind of event, such as `crash`, of which it has lately had clearly more than before its upgrade."""
+    harm_repeats: bool = False
+    """Whether it has had more than one of those."""
 
     @property
     def keeps_counts(self) -> bool:
@@ -126,7 +160,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     @property
     def is_stopped(self) -> bool:
         """Whether the service is down without having failed. An older agent cannot tell that."""
-        return self.state == DOWN and bool(self.host) and not self.failure
+        return self.state == DOWN and bool(self.host) and (self.is_idle or not self.failure)
 
     @property
     def is_working(self) -> bool:

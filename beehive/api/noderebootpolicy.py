@@ -11,7 +11,7 @@ from msgspec import Struct
 from beehive.api import limits, validate
 from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition, ObjectMeta
-from beehive.api.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE
+from beehive.api.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE, ReadyMark
 from beehive.api.noderollout_validate import MAX_HISTORY
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.waits import WaitStatus
@@ -159,6 +159,10 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """Ready and Stalled, for kubectl wait and Flux. NeedsAttention appears once it has needed a person."""
     stuck_hosts: tuple[StuckHost, ...] | None = None
     """The 100 hosts that have been stuck for longest."""
+    ready_marks: dict[str, ReadyMark] | None = None
+    """After a reboot, the readiness of the Nodes that lack their proof, and of some that were not rebooted."""
+    awaiting_window: dict[str, str] | None = None
+    """Up to 100 hosts that were offline with a pending reboot, and since when they have not been seen in a window."""
     progress_time: str | None = None
     """When a host's turn last ended, or the phase or the spec changed, in RFC 3339, UTC."""
     held: bool = False

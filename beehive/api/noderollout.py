@@ -153,7 +153,8 @@ class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     """Seconds for which the stage's upgraded nodes must stay Ready, and their target healthy, after its last job has
     ended. Time in which a host is away does not count. Default 0."""
     checks: tuple[Check, ...] | None = None
-    """Queries that run from the end of the stage's last job until the stage passes. Any result fails the stage."""
+    """Queries that run from the end of the stage's last job until the stage passes. A series fails the stage,
+    unless the query returned it before the revision's first upgrade. The stage then waits."""
     approval: str = AUTOMATIC
     """Automatic, or Manual to wait for `beehive rollout approve` after the soak. Default Automatic."""
 
@@ -231,6 +232,45 @@ class NodeSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """Whether it has stayed healthy for one soak since then."""
 
 
+class ReadyMark(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The last change of a Node's readiness, dated by the cloud's own clock."""
+
+    stamp: str
+    """The status and the transition time of its Ready condition, which only identify the change."""
+    seen_at: int = 0
+    """When the cloud saw the change, in seconds since the epoch. It is 0 for the state that the cloud found."""
+
+
+class Comparison(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """How an upgraded node's failures compare with its past, and with the nodes that lack the release."""
+
+    name: str
+    """The name of the node."""
+    counted: dict[str, int] = {}
+    """By kind, how many of its failures have been compared."""
+    shared: dict[str, int] = {}
+    """By kind, how many of those the nodes without the release had at the same time."""
+    asked_at: int = 0
+    """Since when a comparison waits for the hosts' answers, in seconds since the epoch."""
+    excuse: str | None = None
+    """SeenBefore or SeenElsewhere, if its last failure is only doubt."""
+    is_blamed: bool = False
+    """Whether a failure counts against the release."""
+    recovered: bool = False
+    """Whether it has had a clean soak since its last failure."""
+
+
+class EarlierSeries(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What a check returned before the revision's first upgrade."""
+
+    count: int = 0
+    """The number of series."""
+    hashes: tuple[str, ...] = ()
+    """The hashes of the labels of up to 100 of them."""
+    clear_time: str | None = None
+    """Since when the check has returned nothing, in RFC 3339, UTC."""
+
+
 class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """One stage in the current revision. Its counts show the present state of its nodes."""
 
@@ -275,6 +315,8 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     soaks: tuple[NodeSoak, ...] | None = None
     """The nodes that have answered or were interrupted, from a sample of about 500 in a larger stage. Once the stage
     has passed, the nodes that have failed."""
+    ready_marks: dict[str, ReadyMark] | None = None
+    """During its soak, the readiness of up to 500 of its nodes, and of some nodes without the release."""
     observed_time: str | None = None
     """A recent time at which the cloud observed its hosts with agents of 0.6.0, in RFC 3339, UTC. A new leader does not
     count the time since then as soaked."""
@@ -329,7 +371,8 @@ class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     completed: bool = False
     """Whether it passed all stages. It is then listed only while the template has the same version."""
     withdrawn: bool = False
-    """Whether it was replaced only because its source had withdrawn it, so that it may be offered again."""
+    """Whether it was replaced only because its source had withdrawn it, or before it had started a node, so that it
+    may be offered again."""
 
 
 class Offer(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -487,6 +530,12 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     doubt_end_time: str | None = None
     """While hosts that are down, absent or often interrupted hold up the stages, until when ordinary life can explain
     that, in RFC 3339, UTC. After that time, a followed release replaces the revision."""
+    comparisons: tuple[Comparison, ...] | None = None
+    """Up to 500 upgraded nodes that have had a failure, and whether that counts against the release."""
+    earlier_series: dict[str, EarlierSeries] | None = None
+    """By the hash of a check's query, the series that were there before the release, and so fail no stage."""
+    awaiting_window: dict[str, str] | None = None
+    """Up to 100 nodes that have left before their catch-up, and since when they have not been seen in a window."""
     unrecorded_version: str = ""
     """A version that Beehive 0.2.0 installed for this rollout. It kept no record, so the Nodes' history is used."""
     last_job: int = 0

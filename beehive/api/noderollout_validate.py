@@ -242,7 +242,7 @@ def _gates(field: str, stage: Stage) -> Iterator[str]:
         if not check.query.strip() or len(check.query) > MAX_QUERY_LENGTH:
             yield (
                 f"spec.{field}.checks[{index}].query: write PromQL of at most {MAX_QUERY_LENGTH} characters, "
-                'such as ALERTS{severity="page"}'
+                'such as ALERTS{alertstate="firing", job="edgecore"}'
             )
     for name, count in Counter(check.name for check in checks).items():
         if count > 1:

@@ -7,7 +7,7 @@ interruption beyond what its past predicts. All times here are durations in seco
 
 import math
 
-from beehive.api.inventory import HOST_SHUTTING_DOWN, ChangeCounts, Counts, Health
+from beehive.api.inventory import BURST_LENGTHS, HOST_SHUTTING_DOWN, ChangeCounts, Counts, Health
 
 HOUR = 3600
 DAY = 24 * HOUR
@@ -19,6 +19,8 @@ INTERRUPTIONS = {
     "restarts": "restart",
 }
 """By field of `Counts`, what messages call that kind of interruption."""
+BURSTS = {"lost_links": "repeated_lost_links", "restarts": "repeated_restarts"}
+"""The kinds of which a burst costs as one interruption, each with the field that counts its repeats."""
 _CHANCE = 1.5
 """By so many standard deviations a count may exceed the prediction, before that costs anything."""
 
@@ -35,13 +37,33 @@ def find_excess(counts: ChangeCounts, soak: int) -> dict[str, int]:
     scale = since.seconds / max(counts.past.seconds, soak, 1)
     excess = {}
     for kind in INTERRUPTIONS:
-        predicted = getattr(counts.past, kind) * scale
-        allowed = int(predicted + _CHANCE * math.sqrt(predicted))
+        allowed = _allow(getattr(counts.past, kind) * scale)
         if kind == "shutdowns" and not has_past(counts):
             allowed = max(allowed, _count_days(since))
-        if getattr(since, kind) > allowed:
-            excess[kind] = getattr(since, kind) - allowed
+        beyond = getattr(since, kind) - allowed
+        if kind in BURSTS and is_detailed(counts.past):
+            beyond = count_bursts(since, kind, soak) - _allow(count_bursts(counts.past, kind, soak) * scale)
+        elif kind in BURSTS:  # A past that 0.7.0 has counted has every event of its bursts, and so predicts too many.
+            beyond = min(beyond, count_bursts(since, kind, soak))
+        if beyond > 0:
+            excess[kind] = beyond
     return excess
+
+
+def _allow(predicted: float) -> int:
+    return int(predicted + _CHANCE * math.sqrt(predicted))
+
+
+def is_detailed(period: Counts) -> bool:
+    return period.detailed_seconds >= period.seconds
+
+
+def count_bursts(period: Counts, kind: str, soak: int) -> int:
+    """Count the events of this kind, with each burst as one. A burst lasts at most ten minutes, or half the soak."""
+    repeats = zip(BURST_LENGTHS, getattr(period, BURSTS[kind]) if kind in BURSTS else (), strict=False)
+    events: int = getattr(period, kind)
+    repeated: int = next((number for length, number in repeats if 2 * length <= soak), 0)
+    return max(min(1, events), events - repeated)
 
 
 def _count_days(counts: Counts) -> int:

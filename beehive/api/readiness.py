@@ -4,9 +4,11 @@ A Node is also not Ready while its host is off, boots, has no link or is changed
 against the release only if the host's agent answers that none of these has happened lately.
 
 A lapse is a time during the soak in which a Node is not Ready, whether or not it has become Ready again.
+
+A kubelet dates its Node's readiness by the host's clock. The cloud therefore notes when it sees each change itself.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 from itertools import islice
 from typing import NamedTuple
@@ -14,15 +16,16 @@ from typing import NamedTuple
 from beehive.api.health import ANSWER_INTERVAL
 from beehive.api.inventory import Health
 from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.noderollout import ReadyMark
 from beehive.api.skew import is_control_plane
 from beehive.environment import parse_time
 
-_CLOCK_SKEW = 30.0
-"""Seconds by which a node's clock may be ahead, without its return from the upgrade looking like a later one."""
+_REPORT_DELAY = 30.0
+"""Seconds for which the Node and the agent may still report what the upgrade itself has caused."""
 _SETTLING = 300.0
 """Seconds that a Node has to become Ready after a boot, a change, a planned restart or a lost link."""
 _SAME_TIME = 60.0
-_COMPARED = 50
+_MAX_MARKED = 500
 
 
 class SoakingHost(NamedTuple):
@@ -47,43 +50,60 @@ class Lapse(Enum):
     """The agent must be asked."""
 
 
-def find_lapse(seen: SoakingHost, start: str, now: float, unchanged: Callable[[], Iterable[Node]]) -> Lapse | None:
-    """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw.
+class Marks(NamedTuple):
+    """The readiness of the Nodes of one soak."""
 
-    `unchanged` returns the Nodes whose hosts are up and lack the change. Only a control plane can cause their lapse.
-    """
+    by_name: dict[str, ReadyMark]
+    unchanged: Sequence[Node]
+    """Some Nodes whose hosts are up and lack the change. Only a control plane can cause their lapse."""
+
+    def changed_at(self, node: Node) -> int:
+        """Return when the cloud saw the Node's readiness change, or 0 if it has not."""
+        mark = self.by_name.get(node.metadata.name)
+        return mark.seen_at if mark else 0
+
+
+def mark_nodes(
+    stored: Mapping[str, ReadyMark] | None, soaking: Iterable[Node], unchanged: Sequence[Node], now: float
+) -> Marks:
+    """Date the changes since the last pass. Of a Node without room in the status, only a present lapse is found."""
+    marks = {}
+    for node in (*islice(soaking, _MAX_MARKED), *unchanged):
+        stamp = f"{is_ready(node)} {ready_changed_at(node)}"
+        before = (stored or {}).get(node.metadata.name, ReadyMark(stamp=stamp))
+        marks[node.metadata.name] = before if before.stamp == stamp else ReadyMark(stamp=stamp, seen_at=int(now))
+    return Marks(marks, unchanged)
+
+
+def find_lapse(seen: SoakingHost, start: str, now: float, marks: Marks) -> Lapse | None:
+    """Judge a Node whose soak began at `start`. One that has become Ready since reveals a lapse that no leader saw."""
     health = seen.health
-    if seen.is_ready and ready_changed_at(seen.node) <= start:
-        return None
-    changed_at = parse_time(ready_changed_at(seen.node))
-    if seen.is_ready and not parse_time(start) + _CLOCK_SKEW < changed_at <= now:
+    changed_at = marks.changed_at(seen.node)
+    began = parse_time(start)
+    # A lapse that has ended is judged at once, because the Nodes that have shared it go on changing.
+    if seen.is_ready and changed_at <= max(began + _REPORT_DELAY, now - _SETTLING):
         return None
     if health is None or not health.host:  # An agent older than 0.6.0 cannot explain it.
         return Lapse.CERTAIN
     if not seen.is_soaking:
         return None
-    if health.owes_counts:
+    if health.owes_counts or not _has_answered(seen, changed_at, now):
         return Lapse.SUSPECTED
-    if seen.is_ready and health.counts and health.counts.has_wrong_clock:  # The kubelet has dated the change.
-        return None
-    if not _has_answered(seen, changed_at, now):
-        return Lapse.SUSPECTED
-    if _blames_release(seen, changed_at):
-        return Lapse.CERTAIN if is_control_plane(seen.node) or not _is_shared(seen.node, unchanged()) else None
+    if _blames_release(seen, began):
+        return Lapse.CERTAIN if is_control_plane(seen.node) or not _is_shared(seen.node, marks, now) else None
     return None if seen.is_ready else Lapse.SUSPECTED  # The answer excuses the Node only for now.
 
 
-def _is_shared(node: Node, unchanged: Iterable[Node]) -> bool:
-    """Return whether most of these Nodes, which lack the change, have had the same lapse, as after an outage."""
-    changed_at = parse_time(ready_changed_at(node))
-    offsets = [(other, parse_time(ready_changed_at(other)) - changed_at) for other in islice(unchanged, _COMPARED)]
-    # A Node that has been not Ready for long says nothing, and one that has not returned yet has the same lapse.
-    earliest = -_SETTLING if is_ready(node) else -_SAME_TIME
-    alike = [
-        abs(offset) <= _SAME_TIME or not is_ready(other)
-        for other, offset in offsets
-        if is_ready(other) or offset >= earliest
-    ]
+def _is_shared(node: Node, marks: Marks, now: float) -> bool:
+    """Return whether most Nodes that lack the change have had the same lapse, as after an outage."""
+    changed_at = marks.changed_at(node)
+    alike = []
+    for other in marks.unchanged:
+        other_changed_at = marks.changed_at(other)
+        if is_ready(other):  # It has returned with this Node, or a moment before this one may.
+            alike.append(other_changed_at >= (changed_at if is_ready(node) else now) - _SAME_TIME)
+        elif other_changed_at > 0 if is_ready(node) else other_changed_at >= changed_at - _SAME_TIME:
+            alike.append(True)  # A Node that was not Ready long before says nothing.
     return 2 * sum(alike) > len(alike)
 
 
@@ -103,7 +123,7 @@ def _has_answered(seen: SoakingHost, changed_at: float, now: float) -> bool:
     return seen.can_answer and seen.health.asked_at >= needed_from
 
 
-def _blames_release(seen: SoakingHost, changed_at: float) -> bool:
+def _blames_release(seen: SoakingHost, began: float) -> bool:
     """Return whether the agent's answer leaves the release as the only cause of the lapse.
 
     The answer says since when the host has been steady, which means without a boot, a change, a planned restart or a
@@ -112,13 +132,13 @@ def _blames_release(seen: SoakingHost, changed_at: float) -> bool:
     """
     assert seen.health
     steady_since: float = seen.health.steady_since
-    if seen.changed_at and steady_since <= parse_time(seen.changed_at) + _CLOCK_SKEW:
+    if seen.changed_at and steady_since <= parse_time(seen.changed_at) + _REPORT_DELAY:
         # The upgrade excuses nothing, but the host may have returned during it.
         back_for = seen.health.counts.back_for if seen.health.counts else None
         if back_for is None:
             return True
         steady_since = seen.health.asked_at - back_for
 
-    # The lapse has lasted until the Node became Ready again, or else at least until the agent was asked.
-    not_ready_until = changed_at if seen.is_ready else seen.health.asked_at
+    # Of a lapse that has ended, the cloud's clock shows only that it was after the soak began.
+    not_ready_until = began if seen.is_ready else seen.health.asked_at
     return not_ready_until - steady_since >= _SETTLING

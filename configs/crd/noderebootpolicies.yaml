@@ -721,6 +721,30 @@ spec:
                   - name
                   - since
                   - message
+              readyMarks:
+                description: After a reboot, the readiness of the Nodes that lack
+                  their proof, and of some that were not rebooted.
+                type: object
+                additionalProperties:
+                  type: object
+                  properties:
+                    stamp:
+                      description: The status and the transition time of its Ready
+                        condition, which only identify the change.
+                      type: string
+                    seenAt:
+                      description: When the cloud saw the change, in seconds since
+                        the epoch. It is 0 for the state that the cloud found.
+                      type: integer
+                      default: 0
+                  required:
+                  - stamp
+              awaitingWindow:
+                description: Up to 100 hosts that were offline with a pending reboot,
+                  and since when they have not been seen in a window.
+                type: object
+                additionalProperties:
+                  type: string
               progressTime:
                 description: When a host's turn last ended, or the phase or the spec
                   changed, in RFC 3339, UTC.

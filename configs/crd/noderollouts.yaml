@@ -763,7 +763,9 @@ spec:
                       maximum: 2147483647
                     checks:
                       description: Queries that run from the end of the stage's last
-                        job until the stage passes. Any result fails the stage.
+                        job until the stage passes. A series fails the stage, unless
+                        the query returned it before the revision's first upgrade.
+                        The stage then waits.
                       type: array
                       items:
                         type: object
@@ -1187,6 +1189,25 @@ spec:
                             default: false
                         required:
                         - name
+                    readyMarks:
+                      description: During its soak, the readiness of up to 500 of
+                        its nodes, and of some nodes without the release.
+                      type: object
+                      additionalProperties:
+                        type: object
+                        properties:
+                          stamp:
+                            description: The status and the transition time of its
+                              Ready condition, which only identify the change.
+                            type: string
+                          seenAt:
+                            description: When the cloud saw the change, in seconds
+                              since the epoch. It is 0 for the state that the cloud
+                              found.
+                            type: integer
+                            default: 0
+                        required:
+                        - stamp
                     observedTime:
                       description: A recent time at which the cloud observed its hosts
                         with agents of 0.6.0, in RFC 3339, UTC. A new leader does
@@ -1307,7 +1328,8 @@ spec:
                       default: false
                     withdrawn:
                       description: Whether it was replaced only because its source
-                        had withdrawn it, so that it may be offered again.
+                        had withdrawn it, or before it had started a node, so that
+                        it may be offered again.
                       type: boolean
                       default: false
                   required:
@@ -1332,6 +1354,73 @@ spec:
                   RFC 3339, UTC. After that time, a followed release replaces the
                   revision.
                 type: string
+              comparisons:
+                description: Up to 500 upgraded nodes that have had a failure, and
+                  whether that counts against the release.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      description: The name of the node.
+                      type: string
+                    counted:
+                      description: By kind, how many of its failures have been compared.
+                      type: object
+                      additionalProperties:
+                        type: integer
+                    shared:
+                      description: By kind, how many of those the nodes without the
+                        release had at the same time.
+                      type: object
+                      additionalProperties:
+                        type: integer
+                    askedAt:
+                      description: Since when a comparison waits for the hosts' answers,
+                        in seconds since the epoch.
+                      type: integer
+                      default: 0
+                    excuse:
+                      description: SeenBefore or SeenElsewhere, if its last failure
+                        is only doubt.
+                      type: string
+                    isBlamed:
+                      description: Whether a failure counts against the release.
+                      type: boolean
+                      default: false
+                    recovered:
+                      description: Whether it has had a clean soak since its last
+                        failure.
+                      type: boolean
+                      default: false
+                  required:
+                  - name
+              earlierSeries:
+                description: By the hash of a check's query, the series that were
+                  there before the release, and so fail no stage.
+                type: object
+                additionalProperties:
+                  type: object
+                  properties:
+                    count:
+                      description: The number of series.
+                      type: integer
+                      default: 0
+                    hashes:
+                      description: The hashes of the labels of up to 100 of them.
+                      type: array
+                      items:
+                        type: string
+                    clearTime:
+                      description: Since when the check has returned nothing, in RFC
+                        3339, UTC.
+                      type: string
+              awaitingWindow:
+                description: Up to 100 nodes that have left before their catch-up,
+                  and since when they have not been seen in a window.
+                type: object
+                additionalProperties:
+                  type: string
               unrecordedVersion:
                 description: A version that Beehive 0.2.0 installed for this rollout.
                   It kept no record, so the Nodes' history is used.

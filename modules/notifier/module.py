@@ -76,6 +76,7 @@ class Notifier:
         self._settled_at = 0.0
         """From when a problem's absence means its end. The agents must first reconnect to a new leader."""
         self._problems: Sequence[Problem] = ()
+        self._tellable: Sequence[Problem] = ()
         self._first_seen: dict[tuple[str, Topic, float], float] = {}
         self._recorded: dict[tuple[str, Topic, str], Problem] = {}
         """The problems that have got their Event."""
@@ -159,15 +160,24 @@ class Notifier:
         self._problems = await asyncio.to_thread(find_problems, objects, now, known)  # A large fleet takes long.
         lasting = self._find_lasting(now)
         told = {problem.uid for problem in (*known, *lasting)}
-        hosts = [problem for problem in self._problems if problem.kind == NODE]
+        # A service that is down for a moment must not be named along with the broken hosts.
+        self._tellable = [problem for problem in self._problems if problem.topic != Topic.BROKEN or problem.uid in told]
+        hosts = [problem for problem in self._tellable if problem.kind == NODE]
         are_told = any(problem.uid in told or problem.topic in _CERTAIN for problem in hosts)  # They share one message.
         self._outbox.broken_hosts = hosts if are_told else []
         return lasting
 
     def _find_lasting(self, now: float) -> list[Problem]:
-        """Return the problems that have been known for `_SETTLING`, even if a retry has hidden them in between."""
+        """Return the problems that have been known for `_SETTLING`, even if a retry has hidden them in between.
+
+        A host must have been broken throughout.
+        """
         current = {(problem.uid, problem.topic, problem.since): problem for problem in self._problems}
-        self._first_seen = {key: at for key, at in self._first_seen.items() if key in current or now < at + _MEMORY}
+        self._first_seen = {
+            key: at
+            for key, at in self._first_seen.items()
+            if key in current or (Topic.BROKEN not in key and now < at + _MEMORY)
+        }
         for key in current:
             self._first_seen.setdefault(key, now)
         return [
@@ -182,7 +192,7 @@ class Notifier:
         orphans = {job.metadata.uid for job in objects.jobs if is_orphan(job, objects)}
         certain = {problem for problem in self._problems if problem.topic in _CERTAIN and problem.uid not in orphans}
         certain.update(lasting)
-        return [*notices.about_news(objects, self._problems, now), *notices.about_problems(self._problems, certain)]
+        return [*notices.about_news(objects, self._problems, now), *notices.about_problems(self._tellable, certain)]
 
     async def _mark(self, objects: Objects, lasting: Sequence[Problem], now: float) -> None:
         """Record the Events and write the conditions. The next pass repeats a write that fails."""

@@ -61,6 +61,7 @@ class Notice(NamedTuple):
     hosts: tuple[str, ...] = ()
     """A host that is new among these calls for another message too."""
     remedy: str = ""
+    host_count: int = 0
 
     def body(self) -> str:
         """Return why it has happened, what to do, and the command for that."""
@@ -104,11 +105,11 @@ def _about_problem(problem: Problem) -> Notice:
 
 
 def _about_hosts(problems: Sequence[Problem]) -> Notice:
-    """Return one message for all broken hosts. Another follows if the named ones change, or their number doubles."""
+    """Return one message for all broken hosts."""
     names = [problem.name for problem in problems]
     state = (sorted(names[:_MAX_NAMED]), len(names).bit_length())
     notice = _about_problem(problems[0])._replace(occurrence=hashlib.sha256(repr(state).encode()).hexdigest()[:10])
-    notice = notice._replace(hosts=tuple(names[:MAX_HOSTS]))
+    notice = notice._replace(hosts=tuple(names[:MAX_HOSTS]), host_count=len(names))
     if len(problems) == 1:
         return notice
     cause = f"{some(names, limit=_MAX_NAMED)}. {notice.title}: {notice.cause}"

@@ -31,13 +31,24 @@ class Sent(Struct, omit_defaults=True):
     ended: int = 0
     """Since when the problem has been gone, or 0."""
     flaps: bool = False
+    host_count: int = 0
+    """How many hosts were broken, of which `hosts` may list only some."""
 
     def refresh(self, notice: Notice, now: float) -> None:
         self.revision = notice.revision
+        if self.host_count > MAX_HOSTS >= notice.host_count:  # The rest of a large number have been told as a count.
+            self.hosts = dict.fromkeys(notice.hosts, self.seen)
+            self.host_count = notice.host_count
         if now > self.seen + NEWS_SECONDS / 4:
             self.seen = int(now)
         current = dict.fromkeys(self.hosts.keys() & notice.hosts, self.seen)
         self.hosts = {name: seen for name, seen in self.hosts.items() if now < seen + NEWS_SECONDS} | current
+
+    def has_spread(self, notice: Notice) -> bool:
+        """Return whether further hosts are broken. Of more than a message can list, the number must have doubled."""
+        if notice.host_count > MAX_HOSTS:
+            return notice.host_count >= 2 * self.host_count
+        return any(name not in self.hosts for name in notice.hosts)
 
 
 class Receiver(Struct, omit_defaults=True, rename="camel"):
@@ -60,6 +71,8 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
     def lacks(self, notice: Notice) -> bool:
         """Return whether the message is news to this receiver."""
         sent = self.sent.get(notice.subject)
+        if sent and sent.problem and notice.subject == HOSTS_SUBJECT:
+            return sent.has_spread(notice)
         is_old = notice.happened_at is not None and notice.happened_at < self.added - _FIRST_NEWS_SECONDS
         if sent is None or sent.occurrence != notice.occurrence:
             return not is_old
@@ -102,6 +115,7 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
         hosts = dict(list(before.hosts.items())[-MAX_HOSTS:]) if before and goes_on else {}
         hosts |= dict.fromkeys(notice.hosts, int(now))
         sent = self.sent[notice.subject] = Sent(notice.occurrence, int(now), title, notice.revision, hosts)
+        sent.host_count = notice.host_count
         if before and goes_on:
             sent.flaps = before.flaps or now < before.ended + _CALM_SECONDS
         elif before and before.problem and notice.type == SUCCESS:

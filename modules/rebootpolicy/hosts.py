@@ -14,6 +14,7 @@ from beehive.api.node import Node, hold_of, is_ready
 from beehive.api.noderebootpolicy import HostRecord, HostSoak, StuckHost
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.proof import DAY
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on, reason_of
 from beehive.api.waits import WaitCode
@@ -62,7 +63,7 @@ def is_pending(node: Node) -> bool:
     return inventory is not None and inventory.reboot_pending
 
 
-def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[NodeRollout]) -> str | None:
+def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[NodeRollout], now: float) -> str | None:
     """Return why a host with a pending reboot gets no job now, or None if it may get one."""
     inventory = inventory_of(node)
     if inventory is None or not inventory.allows_reboot:
@@ -76,7 +77,7 @@ def find_obstacle(node: Node, record: HostRecord | None, rollouts: Iterable[Node
         return RESTING
     if not is_connected(node) or not is_ready(node):
         return OFFLINE
-    return SOAKING if any(_is_observed(node, rollout) for rollout in rollouts) else None
+    return SOAKING if any(_is_observed(node, rollout, now) for rollout in rollouts) else None
 
 
 def find_stuck(node: Node, record: HostRecord | None, former: StuckHost | None, now: float) -> StuckHost | None:
@@ -101,9 +102,14 @@ def find_stuck(node: Node, record: HostRecord | None, former: StuckHost | None, 
     return None
 
 
-def _is_observed(node: Node, rollout: NodeRollout) -> bool:
-    """Return whether the rollout's current stage has upgraded the node, and has yet to finish its soak."""
+def _is_observed(node: Node, rollout: NodeRollout, now: float) -> bool:
+    """Return whether the rollout's current stage has upgraded the node, and has yet to finish its soak.
+
+    A stage that does not advance must not keep kernels from its hosts, so this ends a day after two soaks.
+    """
     status = rollout.status
+    if rollout.spec.suspend or status.phase in (noderollout.SUSPENDED, noderollout.INVALID):
+        return False
     row = next((row for row in status.stages or () if row.name == status.stage), None)
     if row is None or status.failure or row.phase not in (noderollout.UPGRADING, noderollout.SOAKING):
         return False
@@ -111,7 +117,9 @@ def _is_observed(node: Node, rollout: NodeRollout) -> bool:
     if installation is None:
         return False
     is_of_revision = (installation.uid, installation.revision) == (rollout.metadata.uid, status.revision)
-    return is_of_revision and installation.stage == row.name
+    soak = sum(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == row.name)
+    began = parse_time(max(installation.ended, row.soak_start_time or "")) or now
+    return is_of_revision and installation.stage == row.name and now < began + 2 * soak + DAY
 
 
 def record_of(entry: NodeEntry, job_number: int) -> HostRecord | None:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api import nodeupgradejob as job_api
+from beehive.api.attention import missed_windows
 from beehive.api.copies import is_copy
 from beehive.api.kinds import REBOOTS
 from beehive.api.meta import Condition, ObjectMeta, condition, set_condition
@@ -76,6 +77,10 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     usage = weigh(template.failure_tolerate, len(failed), len(observed.selected))
     left_alone = sum(map(len, by_obstacle.values()))
     status = with_stuck_hosts(replace(status, pending=len(due) + left_alone, failed=len(failed)), observed)
+    offline = by_obstacle.get(hosts.OFFLINE, [])
+    waiting = {name: observed.nodes[name] for name in (*due, *offline)}
+    awaiting = missed_windows.update(status.awaiting_window, offline, waiting.get, template, observed.now)
+    status = replace(status, awaiting_window=awaiting)
 
     pause_end = find_pause_end(status, template, observed.now)
     newest_job = jobs.get(status.last_job)

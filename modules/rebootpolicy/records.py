@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
 from beehive.api import nodeupgradejob as job_api
+from beehive.api import readiness
 from beehive.api.node import Node
 from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
 from beehive.api.noderollout import NodeRollout
@@ -23,6 +24,7 @@ from modules.rebootpolicy import hosts, soaks
 _MAX_RESTING = 2000
 """The most recent reboots that a status remembers, so that it fits into one object."""
 _MAX_STUCK = 100
+_MAX_COMPARED = 20
 
 
 class Observed(Struct, frozen=True, kw_only=True):
@@ -113,19 +115,29 @@ def observe_rebooted(
     pause = template.pause_seconds or 0
     records = list(status.hosts or ())
     requests = []
-    rebooted = {record.name for record in records if record.soak}
-    unchanged = [
-        observed.nodes[name] for name in observed.selected if name in observed.reported and name not in rebooted
-    ]
+    marks = _mark_readiness(status, observed)
+    others = soaks.observe_others(marks, observed.reported)
     for index, record in enumerate(records):
         if record.soak and record.soak.since:
             node = observed.nodes.get(record.name)
             soak, wanted = soaks.judge(
-                record.soak, node, observed.reported.get(record.name, ""), pause, observed.now, unchanged
+                record.soak, node, observed.reported.get(record.name, ""), pause, observed.now, others
             )
             records[index] = replace(record, soak=soak)
             requests += [(record.name, replace(watch, target=name, needs_answer=asks)) for name, asks in wanted.items()]
-    return replace(status, hosts=tuple(records) or None), requests
+    must_ask = any(record.soak and record.soak.doubt == soaks.COMPARING for record in records)
+    for target in sorted({request.target for _, request in requests}):
+        request = replace(watch, target=target, needs_answer=must_ask)
+        requests += [(name, request) for name in others.healths.get(target, ())]
+    return replace(status, hosts=tuple(records) or None, ready_marks=marks.by_name or None), requests
+
+
+def _mark_readiness(status: RebootPolicyStatus, observed: Observed) -> readiness.Marks:
+    nodes = observed.nodes
+    rebooted = {record.name: record.soak for record in status.hosts or () if record.soak and record.name in nodes}
+    soaking = [nodes[name] for name, soak in rebooted.items() if soak.since and not soak.is_proved]
+    others = [nodes[name] for name in observed.selected if name in observed.reported and name not in rebooted]
+    return readiness.mark_nodes(status.ready_marks, soaking, others[:_MAX_COMPARED] if rebooted else (), observed.now)
 
 
 def find_awaited(status: RebootPolicyStatus, usage: Usage) -> WaitStatus | None:
@@ -190,7 +202,7 @@ def sort_pending_hosts(status: RebootPolicyStatus, observed: Observed) -> dict[s
         if record and record.state == api.IN_PROGRESS:
             by_obstacle[None].append(name)
         elif hosts.is_pending(node):
-            by_obstacle[hosts.find_obstacle(node, record, observed.rollouts)].append(name)
+            by_obstacle[hosts.find_obstacle(node, record, observed.rollouts, observed.now)].append(name)
     return dict(by_obstacle)
 
 

@@ -1,14 +1,14 @@
 """Judge the hosts that a policy has lately rebooted, as a rollout judges upgraded ones. The pause is their soak."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import proof, readiness
-from beehive.api.health import latest_inventory
-from beehive.api.inventory import HOST_UP, Health
+from beehive.api import blame, proof, readiness
+from beehive.api.health import ANSWER_INTERVAL, latest_inventory
+from beehive.api.inventory import HOST_UP, MAX_RECENT_FAULTS, Health
 from beehive.api.node import Node, is_ready
 from beehive.api.noderebootpolicy import HostSoak
 from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
@@ -19,6 +19,7 @@ _OBSERVED_SECONDS = 6 * proof.HOUR
 _MIN_SOAK_AFTER_DOUBT = 600
 """What an unusual interruption costs at least, and the least time in which a host recovers from a later failure."""
 UNANSWERED = "its agent has not answered"
+COMPARING = "its failure is being compared with the hosts that were not rebooted"
 
 
 class Judgement(NamedTuple):
@@ -30,6 +31,23 @@ class Judgement(NamedTuple):
     """By target that its agent is to watch, whether an answer is needed now."""
 
 
+class Others(NamedTuple):
+    """What the hosts that were not lately rebooted show."""
+
+    marks: readiness.Marks
+    healths: Mapping[str, Mapping[str, Health]]
+    """By target and host, the health of those that can be asked for their failures."""
+
+
+def observe_others(marks: readiness.Marks, reported: Mapping[str, str]) -> Others:
+    healths: dict[str, dict[str, Health]] = {}
+    for node in marks.unchanged:
+        for target, health in _targets(node, reported[node.metadata.name]).items():
+            if health.keeps_counts:
+                healths.setdefault(target, {})[node.metadata.name] = health
+    return Others(marks, healths)
+
+
 class _Finding(NamedTuple):
     """What one target shows."""
 
@@ -38,6 +56,7 @@ class _Finding(NamedTuple):
     due: float = 0.0
     """When it will have its proof, if it lacks that."""
     must_ask: bool = False
+    is_excused: bool = False
 
 
 def list_broken(node: Node | None, reported: str) -> tuple[str, ...]:
@@ -54,13 +73,11 @@ def _targets(node: Node | None, reported: str) -> dict[str, Health]:
     return {target.name: target.health for target in inventory.targets if target.health} if inventory else {}
 
 
-def judge(
-    soak: HostSoak, node: Node | None, reported: str, pause: int, now: float, unchanged: Sequence[Node] = ()
-) -> Judgement:
+def judge(soak: HostSoak, node: Node | None, reported: str, pause: int, now: float, others: Others) -> Judgement:
     """Judge a host by the inventory of its current session, which is empty without one.
 
     A failure before the proof stands until a person resumes the policy, because the next host would get the same
-    kernel however this one has recovered. `unchanged` has the connected hosts that were not lately rebooted.
+    kernel however this one has recovered.
     """
     if soak.failure and not soak.is_proved:
         return Judgement(soak, {})
@@ -72,8 +89,11 @@ def judge(
         soak = absent
     elif reported or not targets:
         observed = {name: health for name, health in targets.items() if name not in soak.ignored}
-        findings = {name: _judge_target(soak, name, health, pause, now) for name, health in observed.items()}
-        of_node = _judge_node(soak, node, list(observed.values()), pause, now, unchanged)
+        findings = {
+            name: _find_doubt(soak, name, health, pause, now, others) or _judge_target(soak, name, health, pause, now)
+            for name, health in observed.items()
+        }
+        of_node = _judge_node(soak, node, list(observed.values()), pause, now, others.marks)
         soak = _conclude(soak, [*findings.values(), of_node], now)
         if not soak.is_clear:
             requests = {name: finding.must_ask or of_node.must_ask for name, finding in findings.items()}
@@ -96,6 +116,26 @@ def _judge_absence(
         return replace(soak, doubt="it is away for longer than usual")
     due = rfc3339(absence.valid_until) if absence.valid_until < math.inf and not soak.is_interrupted else soak.due
     return replace(soak, doubt="it is away", due=due)
+
+
+def _find_doubt(soak: HostSoak, name: str, health: Health, pause: int, now: float, others: Others) -> _Finding | None:
+    """Judge a target whose failures since the reboot were there before, or hit the others alike. Else return None."""
+    counts = health.counts and health.counts.since_reboot
+    if not counts or health.failure_kind not in blame.FAULTS or not getattr(counts.since, health.failure_kind):
+        return None
+    due = health.asked_at + max(pause, _MIN_SOAK_AFTER_DOUBT) - counts.clean_seconds
+    is_clean = health.is_working and health.asked_at >= due
+    if soak.failure or (is_clean and soak.is_proved):
+        return None
+    healths = list(others.healths.get(name, {}).values())
+    if not blame.is_excused(counts, health, healths):
+        asked_from = max(blame.list_times(health, *blame.FAULTS), default=0.0) + ANSWER_INTERVAL
+        have_answered = all(other.counts and other.asked_at >= asked_from for other in healths)
+        return None if have_answered or counts.failures > MAX_RECENT_FAULTS else _Finding(doubt=COMPARING)
+    if is_clean:
+        return _judge_running_time(soak, health, pause, now)
+    doubt = f"{name} {health.failure}, but that also happens without the reboot"
+    return _Finding(doubt=doubt, due=due, must_ask=now >= due, is_excused=True)
 
 
 def _judge_target(soak: HostSoak, name: str, health: Health, pause: int, now: float) -> _Finding:
@@ -131,13 +171,13 @@ def _judge_running_time(soak: HostSoak, health: Health, pause: int, now: float) 
 
 
 def _judge_node(
-    soak: HostSoak, node: Node, healths: list[Health], pause: int, now: float, unchanged: Sequence[Node]
+    soak: HostSoak, node: Node, healths: list[Health], pause: int, now: float, marks: readiness.Marks
 ) -> _Finding:
     lapse = None
     if healths and not soak.is_proved:
         is_soaking = all(health.host == HOST_UP and not health.is_stopped for health in healths)
         host = readiness.SoakingHost(node, healths[0], is_ready(node), True, is_soaking, soak.since)
-        lapse = readiness.find_lapse(host, soak.since, now, lambda: unchanged)
+        lapse = readiness.find_lapse(host, soak.since, now, marks)
     if lapse is readiness.Lapse.CERTAIN:
         return _Finding(failure="its Node did not stay Ready")
     if lapse or not is_ready(node):
@@ -152,6 +192,8 @@ def _conclude(soak: HostSoak, findings: list[_Finding], now: float) -> HostSoak:
     doubt = next((finding.doubt for finding in findings if finding.doubt), "")
     due = max(finding.due for finding in findings)
     if failure or doubt:
+        if not soak.is_interrupted and any(finding.is_excused for finding in findings):
+            soak = replace(soak, due=rfc3339(math.ceil(due)))  # One clean pause explains the wait, and no further one.
         is_interrupted = soak.is_interrupted or any(finding.doubt and finding.due for finding in findings)
         return replace(soak, failure=failure or soak.failure, doubt=doubt, is_interrupted=is_interrupted)
     soak = replace(soak, is_interrupted=False)

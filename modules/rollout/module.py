@@ -46,6 +46,7 @@ from modules.rollout import metrics as declared
 from modules.rollout.checks import Checks, Query
 from modules.rollout.config import Config, checked
 from modules.rollout.lookups import Lookups, ReadChannel
+from modules.rollout.plan.model import describe_series
 from modules.rollout.reconciler import Reconciler
 
 _URGENT_DELAY = 0.05
@@ -112,7 +113,7 @@ class RolloutModule:
     ) -> None:
         self._config = checked(config)
         self._environment = environment
-        self._query = query or functools.partial(prometheus.query, self._config.prometheus)
+        self._query = query or functools.partial(prometheus.list_series, self._config.prometheus)
         self._read_channel = read_channel or functools.partial(channels.read, self._config)
         self._reconciler: Reconciler | None = None
         self._leadership = Leadership()
@@ -162,7 +163,7 @@ class RolloutModule:
     async def _answer_query(self, endpoint: Endpoint, envelope: Envelope, query: str) -> None:
         """Run a query of a job's `waitFor` for the task manager."""
         try:
-            endpoint.reply(envelope, QueryResult(await self._query(query) or None))
+            endpoint.reply(envelope, QueryResult(describe_series(await self._query(query)) or None))
         except UnavailableError as error:
             endpoint.reply(envelope, Unreachable(error.reason))
         finally:

@@ -11,6 +11,7 @@ from beehive.errors import UnavailableError
 from modules.clients.net import http, proxy
 from modules.rollout import prometheus_access
 from modules.rollout.config import Prometheus
+from modules.rollout.plan.model import describe_series
 
 _MAX_BYTES = 8 * 1024 * 1024
 _CONNECT_SHARE = 0.45
@@ -45,7 +46,12 @@ class _Response(Struct, frozen=True, rename="camel"):
 
 
 async def query(config: Prometheus, text: str) -> str:
-    """Describe the series that the query returns, or return an empty string if there are none.
+    """Describe the series that the query returns, or return an empty string if there are none."""
+    return describe_series(await list_series(config, text))
+
+
+async def list_series(config: Prometheus, text: str) -> tuple[str, ...]:
+    """Name each series that the query returns.
 
     Raise UnavailableError if that is not known, so that no error is ever taken for an empty result.
     """
@@ -74,8 +80,8 @@ async def query(config: Prometheus, text: str) -> str:
         raise UnavailableError(f"Prometheus at {config.url} cannot be reached: {why}") from None
 
 
-def interpret(status: int, body: bytes) -> str:
-    """Describe the series in a response. Raise UnavailableError unless it is a complete list of series."""
+def interpret(status: int, body: bytes) -> tuple[str, ...]:
+    """Name the series in a response. Raise UnavailableError unless it is a complete list of series."""
     if status in _DENIED:  # The body is not shown, because a proxy may repeat the request's credentials in it.
         raise UnavailableError(f"Prometheus {_DENIED[status]}")
     try:
@@ -91,19 +97,16 @@ def interpret(status: int, body: bytes) -> str:
         raise UnavailableError(
             f"the response, with HTTP status {status}, is not from Prometheus' query API; check rollout.prometheus"
         ) from None
-    if series:
-        return _describe(series)
-    _require_complete(response)
-    return ""
+    if not series:
+        _require_complete(response)
+    return tuple(map(_name, series or ()))
 
 
-def _describe(series: list[_Series]) -> str:
-    """Name the first series as PromQL does, and count the others."""
-    labels = dict(series[0].metric)
+def _name(series: _Series) -> str:
+    labels = dict(sorted(series.metric.items()))
     name = labels.pop("__name__", "")
     matchers = ", ".join(f'{key}="{value}"' for key, value in labels.items())
-    others = f" and {len(series) - 1:,} more series" if len(series) > 1 else ""
-    return f"{name}{{{matchers}}}{others}"
+    return f"{name}{{{matchers}}}"
 
 
 def _require_complete(response: _Response) -> None:

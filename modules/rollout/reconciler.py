@@ -232,18 +232,18 @@ class Reconciler:
         self._wanted_lookups[rollout.metadata.uid] = decision.lookups
         if decision.wake_at is not None:
             self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)
-        errors = await self._carry_out(rollout, decision)
+        errors = await self._carry_out(rollout, decision, observed)
         if annotation_result:
             errors.append(self._check_write("it cannot be annotated", annotation_result))
         return next(filter(None, errors), None)
 
-    async def _carry_out(self, rollout: NodeRollout, decision: Decision) -> list[str | None]:
+    async def _carry_out(self, rollout: NodeRollout, decision: Decision, observed: Observed) -> list[str | None]:
         """Make the writes and the requests of a decision. Return the error message of each write, or None for it."""
         errors = [await self._change(change) for change in decision.changes]
         stored = await self._store(rollout, decision)
         if not isinstance(stored, Patched):
             return [*errors, self._check_write("its status cannot be written", stored)]
-        self._checks.want(rollout.metadata.uid, decision.queries, decision.soak_end)
+        self._checks.want(rollout.metadata.uid, decision.queries, decision.soak_end, observed.checks)
         errors.append(await self._create(rollout, decision.create))
         errors += [await self._delete(job) for job in decision.prune]
         await self._ask_hosts(decision)

@@ -132,6 +132,8 @@ def test_the_released_code_reads_every_value_that_todays_code_can_store(released
             samples = [one for one in samples if "tasks.watch-health" not in json.dumps(one)]
         if name == "bridge-to-hub":  # It answers a `stop_id`, which a hub that does not know it removes.
             samples = [sample for sample in samples if "tasks.stop-lease" not in json.dumps(sample)]
+        if name == "notifier-problem":  # Only the problems of hosts are stored.
+            samples = [sample for sample in samples if sample["topic"] in ("RollbackFailed", "Broken", "Lost")]
         (tmp_path / f"samples/{name}.json").write_text(json.dumps(samples))
     found = json.loads(released.run("tests.compat.formats", tmp_path))
     assert found == {"read": sorted(name for old, name in SAMPLES if old == released.release), "problems": []}

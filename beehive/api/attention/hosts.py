@@ -180,7 +180,7 @@ def _runs_version(job: NodeUpgradeJob, node: Node | None) -> bool:
 
 
 def _is_seen_healthy(node: Node, target: str | None) -> bool:
-    works = all(health.is_working and not health.repeating for health in _last_health(node, target).values())
+    works = all(health.is_working for health in _last_health(node, target).values())
     return works and is_ready(node) and not absence.is_away(node)
 
 
@@ -241,7 +241,7 @@ def _list_other_changes(objects: Objects) -> Iterator[_Change]:
     suspects = {name: node for name, node in objects.nodes.items() if may_be_unhealthy(node) or not is_ready(node)}
     for node in suspects.values():
         for target, health in _last_health(node, None, of_all=True).items():
-            if health.is_broken or health.repeating:
+            if health.is_broken:
                 for _, version in history_of(node, target)[-1:]:
                     yield _Change(node, target, is_of_host=False, author=f"the upgrade to {version}", ended=0.0)
             record = installation_on(node, installation_key(node, target))
@@ -288,10 +288,8 @@ def _judge_change(change: _Change, now: float) -> Problem | None:
     for target, health in healths.items():
         of_target = change._replace(target=target)
         is_stopped = health.is_stopped and (was_running or health.host == HOST_SHUTTING_DOWN)
-        if health.is_broken and not is_stopped:
+        if health.is_broken and not (is_stopped or health.is_back):
             return _problem(of_target, Topic.BROKEN, f"{target} is {health.state} ({health.reason or health.failure})")
-        if health.repeating:
-            return _problem(of_target, Topic.BROKEN, f"{target} has had {health.repeating}s in a row")
     if absence.is_away(node):
         return _judge_absence(change, now)
     lapsed_at = parse_time(ready_changed_at(node))

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy, noderollout
 from beehive.api import nodeupgradejob as api
-from beehive.api.attention import absence
+from beehive.api.attention import absence, missed_windows
 from beehive.api.attention.model import (
     PATIENCE,
     Objects,
@@ -31,7 +31,7 @@ from beehive.api.retries import refuse_resume
 from beehive.api.waits import WaitCode, waits_of
 from beehive.api.warnings import listed
 from beehive.api.windows import window_state
-from beehive.environment import parse_time
+from beehive.environment import parse_time, rfc3339
 
 _OPEN = (api.PENDING, api.IN_PROGRESS)
 _CONFIRMATION_SECONDS = 3600
@@ -159,8 +159,17 @@ def find_standstill(
     if overdue and len(overdue) == len(entries):
         return absence.problem_of_overdue(work, since, overdue)
     if nodes and not _could_start_any(nodes, jobs, since, objects, now):
-        return reported
+        return reported or _find_missed(work, nodes, jobs, since, objects, now)
     return problem_of_waits(work, Topic.STANDSTILL, since)
+
+
+def _find_missed(
+    work: Work, nodes: Sequence[Node], jobs: Sequence[NodeUpgradeJob], since: float, objects: Objects, now: float
+) -> Problem | None:
+    if not jobs[0].spec.windows or _find_advancing(jobs, objects, now):
+        return None
+    times = dict.fromkeys((node.metadata.name for node in nodes), rfc3339(since))
+    return missed_windows.judge(work, Topic.STANDSTILL, times, objects.nodes, jobs[0].spec, now)
 
 
 def _is_suspended(work: Work, jobs: Sequence[NodeUpgradeJob]) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from beehive.api import noderebootpolicy as api
-from beehive.api.attention import absence, jobs
+from beehive.api.attention import absence, jobs, missed_windows
 from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, changed_at, problem_of, problem_of_waits
 from beehive.api.inventory import inventory_of
 from beehive.api.node import Node, hold_of
@@ -47,7 +47,7 @@ def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now:
         nodes = [objects.nodes[name] for name in names]
         problems = (
             _find_unproved(policy, len(names), now) or _find_standstill(policy, objects, now),
-            _find_stuck(policy, now),
+            _find_stuck(policy, now) or _find_missed(policy, objects, now),
             _find_away(policy, nodes, now),
         )
         yield from filter(None, problems)
@@ -102,6 +102,13 @@ def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
     since = min(parse_time(host.since) for host in stuck)
     problem = problem_of(policy, Topic.HOSTS_STUCK, since, _describe(stuck), f"beehive node describe {stuck[0].name}")
     return problem.with_hosts(host.name for host in stuck)
+
+
+def _find_missed(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:
+    times = policy.status.awaiting_window
+    if not times or api.policy_problems(policy.spec):
+        return None
+    return missed_windows.judge(policy, Topic.HOSTS_STUCK, times, objects.nodes, api.job_spec(policy.spec), now)
 
 
 def _describe(stuck: Sequence[StuckHost]) -> str:

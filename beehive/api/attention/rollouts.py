@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api import skew
-from beehive.api.attention import absence, jobs
+from beehive.api.attention import absence, harm, jobs, missed_windows
 from beehive.api.attention.model import (
     NEEDS_ATTENTION,
     PATIENCE,
@@ -97,7 +97,7 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Proble
         problem = problem_of_waits(rollout, Topic.INVALID, changed_at(rollout, api.STALLED))
         yield replace(problem, occurrence=str(rollout.metadata.generation))
         return
-    problems = [_find_stop(rollout)]
+    problems = [_find_stop(rollout), harm.judge(rollout, objects, now)]
     if not rollout.spec.suspend and not status.is_auto_suspended:
         problems += (_judge_revision(rollout, objects, now), _judge_releases(rollout, objects, now))
     yield from filter(None, problems)
@@ -155,8 +155,15 @@ def _judge_revision(rollout: NodeRollout, objects: Objects, now: float) -> Probl
         return None
     if status.phase not in (api.COMPLETED, api.CATCHING_UP):
         return _find_standstill(rollout, objects, now)
+    times = status.awaiting_window or {}
+    missed = missed_windows.judge(rollout, Topic.HOSTS_BEHIND, times, objects.nodes, rollout.spec.template, now)
+    problem = _judge_catch_up(rollout, objects, now)
+    return problem if problem and (problem.hosts or problem.topic != Topic.HOSTS_BEHIND) else missed or problem
 
-    # All stages have passed. Hosts that are off hold up nothing, and those that catch up do not help the others.
+
+def _judge_catch_up(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+    """All stages have passed. Hosts that are off hold up nothing, and those that catch up do not help the others."""
+    status = rollout.status
     reported = find_reported(rollout, Topic.HOSTS_BEHIND, passed_at(rollout))
     if status.phase == api.CATCHING_UP:
         problem = reported or _find_standstill(rollout, objects, now)
@@ -182,6 +189,9 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
     status = rollout.status
     advanced_at = _advanced_at(rollout)
     since = max(advanced_at, _soak_end(rollout))
+    if status.doubt_end_time:  # A soak that begins again and again is no advance.
+        since = min(since, parse_time(status.doubt_end_time))
+        advanced_at = min(advanced_at, since)
     if now < since + PATIENCE:
         return None
     if open_jobs := jobs.open_jobs_of(rollout, objects):
@@ -195,7 +205,10 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
     # The hosts that return as usual may be enough, so an overdue one counts only after they have had the time.
     is_due = all(now >= since + absence.allowance(node) for node in excused)
     if overdue and (is_due or find_reported(rollout, Topic.HOSTS_AWAY, advanced_at)):
-        return absence.problem_of_overdue(rollout, since, overdue)
+        # A standstill lasts through a host's nights, or each of them would cause four messages.
+        return find_reported(rollout, Topic.STANDSTILL, advanced_at) or absence.problem_of_overdue(
+            rollout, since, overdue
+        )
     # Hosts that take turns to be away explain one more day, and not every wait for ever.
     is_doubt = status.reason == RolloutReason.HEALTH_UNKNOWN and not overdue
     if not is_doubt and any(now < since + DAY + absence.allowance(node) for node in excused):
@@ -287,6 +300,8 @@ def _are_servers_on_their_way(rollout: NodeRollout, objects: Objects, now: float
             skew.changes_kubernetes(spec, servers[name]) for name in selected(spec, servers)
         ):
             continue
+        if other.status.phase == api.SUSPENDED or other.status.reason == RolloutReason.WAITING_FOR_SERVERS:
+            continue  # Its own wait is explained, so nobody would hear of either.
         if _is_under_way(other) or now < max(_offer_due_at(other) or 0.0, passed_at(other)) + PATIENCE:
             return True
     return False

@@ -4,9 +4,20 @@ import re
 
 import msgspec
 from msgspec import UNSET
-from msgspec.structs import asdict, astuple, replace
+from msgspec.structs import asdict, replace
 
-from beehive.api.inventory import MAX_HEALTH_TEXT, ChangeCounts, Counts, Health, Inventory, RunCounts, TargetInfo
+from beehive.api.inventory import (
+    BURST_LENGTHS,
+    MAX_HEALTH_TEXT,
+    MAX_RECENT_FAULTS,
+    ChangeCounts,
+    Counts,
+    Health,
+    Inventory,
+    RecentFault,
+    RunCounts,
+    TargetInfo,
+)
 from beehive.api.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
@@ -75,6 +86,8 @@ def _health(health: Health) -> Health:
         failure=_text(health.failure, MAX_HEALTH_TEXT),
         failed_at=_bounded(health.failed_at),
         repeating=_text(health.repeating),
+        failure_kind=_text(health.failure_kind),
+        harm=_text(health.harm),
         pods=_text(health.pods, MAX_HEALTH_TEXT),
         host=_text(health.host),
         steady_since=_bounded(health.steady_since),
@@ -83,10 +96,18 @@ def _health(health: Health) -> Health:
     )
 
 
+def _period(counts: Counts) -> Counts:
+    bounded = {
+        field: tuple(map(_bounded, value[: len(BURST_LENGTHS)])) if isinstance(value, tuple) else _bounded(value)
+        for field, value in asdict(counts).items()
+    }
+    return replace(counts, **bounded)
+
+
 def _change_counts(counts: ChangeCounts) -> ChangeCounts:
     return ChangeCounts(
-        since=Counts(*map(_bounded, astuple(counts.since))),
-        past=Counts(*map(_bounded, astuple(counts.past))),
+        since=_period(counts.since),
+        past=_period(counts.past),
         failures=_bounded(counts.failures),
         clean_seconds=_bounded(counts.clean_seconds),
     )
@@ -98,6 +119,9 @@ def _counts(counts: RunCounts) -> RunCounts:
         since_reboot=counts.since_reboot and _change_counts(counts.since_reboot),
         back_for=counts.back_for and _bounded(counts.back_for),
         has_wrong_clock=counts.has_wrong_clock,
+        recent=tuple(
+            RecentFault(_text(fault.kind), _bounded(fault.age)) for fault in counts.recent[-MAX_RECENT_FAULTS:]
+        ),
     )
 
 

@@ -8,6 +8,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from beehive.api.attention import missed_windows
+from beehive.api.node import Node
 from beehive.api.noderollout import CATCH_UP_STAGE, Failure
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import is_newer
@@ -84,6 +86,18 @@ def advance(snapshot: Snapshot, evidence: Evidence) -> Step:
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
         return replace(step, reason=RolloutReason.NODES_NOT_RETURNED, waits=[unreturned])
     return replace(step, reason=RolloutReason.CATCHING_UP) if step.reason == RolloutReason.UPGRADING else step
+
+
+def list_awaiting_window(snapshot: Snapshot) -> dict[str, str] | None:
+    """Return the value for `status.awaitingWindow`. Each return gets a new job, so no job shows the whole wait."""
+
+    def find_waiting(name: str) -> Node | None:
+        node = snapshot.selected.get(name)
+        return node if node and snapshot.state_of(name) in (DUE, QUEUED, OFFLINE) else None
+
+    skipped = sorted(snapshot.index.by_stage[CATCH_UP_STAGE][OFFLINE])
+    stored = snapshot.status.awaiting_window
+    return missed_windows.update(stored, skipped, find_waiting, snapshot.template, snapshot.observed.now)
 
 
 def _find_broken(snapshot: Snapshot, names: Iterable[str]) -> list[str]:

@@ -143,6 +143,9 @@ class Snapshot:
         """Whether the revision's version is an entry of `via`, and a later revision will follow."""
         self.only_moves_forward = rollout.spec.follow is not None or self.is_on_the_way
         """Whether the controller has chosen the version, so that a lower one is no request to go back."""
+        self.comparisons: dict[str, api.Comparison] = {}
+        self.unchanged: list[str] | None = None
+        """What `comparisons.py` has derived from this snapshot."""
         self.failed_predecessors = list_failed_predecessors(rollout, status)
         self._repairs = frozenset(status.repairs or ())
         # Every node's state depends on these values. If one of them has changed, all nodes are classified again.

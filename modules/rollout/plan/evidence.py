@@ -20,6 +20,7 @@ from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, 
 from beehive.messages.tasks import WatchHealth
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPDATED, Snapshot
+from modules.rollout.plan.comparisons import list_witnesses
 from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state, judge_readiness
 
@@ -73,7 +74,7 @@ class Evidence:
 
     def find_pause(self) -> Step | None:
         """Return why no further node may start: the hosts that are bad, down or unusually absent are too many."""
-        unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.REPEATING)
+        unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.EXCUSED, Finding.REPEATING)
         names = sorted((*self.find(Finding.BAD), *unsteady))
         if not names or (self.weigh(unsteady).is_within and len(names) < self._upgraded):
             return None
@@ -120,6 +121,15 @@ class Evidence:
         return replace(
             step, health_requests=(*step.health_requests, *requests), wake_at=earliest(step.wake_at, wake_at)
         )
+
+
+def with_witnesses(snapshot: Snapshot, step: Step) -> Step:
+    """Have some hosts without the release run their probes whenever upgraded ones do, and ask them after a failure."""
+    asked = [name for name, entry in snapshot.comparisons.items() if entry.asked_at]
+    if not (asked or step.health_requests):
+        return step
+    verdicts = dict.fromkeys(list_witnesses(snapshot), Verdict(Finding.RUNNING, due=0.0 if asked else math.inf))
+    return Evidence(snapshot, verdicts, (), 0, 0).with_requests(step, 0.0)
 
 
 def of_stage(
@@ -186,7 +196,9 @@ def wait_for_absent(snapshot: Snapshot, names: Iterable[str], heading: str = "wa
             by_cause[f"one {seen.health.repeating} after another"].append(name)
             reasons.add(RolloutReason.HEALTH_UNKNOWN)
         elif seen.presence is Presence.PRESENT and seen.health and seen.health.is_broken:
-            by_cause["the service is stopped"].append(name)
+            by_cause["the service is stopped" if seen.health.is_stopped else "the service has yet to recover"].append(
+                name
+            )
             reasons.add(RolloutReason.TARGETS_DOWN)
         else:
             is_back = seen.presence is Presence.PRESENT or (seen.presence is Presence.SILENT and seen.can_answer)

@@ -13,14 +13,19 @@ from beehive.messages.tasks import WatchHealth
 
 
 class CheckResult(Struct, frozen=True):
-    """The outcome of one query. The check passed if `found` and `error` are both empty."""
+    """The outcome of one query. The check passed if `series` and `error` are both empty."""
 
     asked_at: float
     """When the query was sent, in seconds since the epoch."""
-    found: str = ""
-    """A description of the series that the query returned."""
+    series: tuple[str, ...] = ()
+    """The series that the query returned, as PromQL names them."""
     error: str = ""
     """Why there is no result."""
+
+
+def describe_series(series: Sequence[str]) -> str:
+    """Name the first series, and count the others."""
+    return f"{series[0]} and {len(series) - 1:,} more series" if len(series) > 1 else "".join(series)
 
 
 class ChannelLookup(Struct, frozen=True):

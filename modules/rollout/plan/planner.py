@@ -15,7 +15,18 @@ from beehive.api.tolerance import weigh
 from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import catch_up, evidence, releases, repairs, retries, rollback, stage, summary
+from modules.rollout.plan import (
+    catch_up,
+    comparisons,
+    earlier_series,
+    evidence,
+    releases,
+    repairs,
+    retries,
+    rollback,
+    stage,
+    summary,
+)
 from modules.rollout.plan.allocation import Share, allocate
 from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
@@ -61,12 +72,19 @@ def decide(
 def _decide_revision(snapshot: Snapshot) -> Decision:
     """Plan the revision whose version the snapshot's template has."""
     shares = allocate(snapshot)
-    status = snapshot.status
+    snapshot.comparisons = comparisons.update(snapshot)
+    status = snapshot.status = replace(
+        snapshot.status,
+        comparisons=comparisons.for_status(snapshot),
+        earlier_series=earlier_series.update(snapshot),
+        awaiting_window=catch_up.list_awaiting_window(snapshot),
+    )
 
     # `_advance` may set a failure, which is then handled in the same pass.
     step = None
     if status.failure is None:
         status, step = _advance(snapshot, shares)
+        step = evidence.with_witnesses(snapshot, step)
     if status.failure is not None:
         step = _stop(snapshot, status.failure)
     assert step
@@ -79,7 +97,7 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
         changes=tuple(_change_jobs(snapshot, step)),
         create=step.create or prefetch_job,
         prune=(*unneeded, *find_prunable(snapshot)),
-        queries=step.queries,
+        queries=step.queries or tuple(earlier_series.list_wanted(snapshot)),
         health_requests=step.health_requests,
         soak_end=step.soak_end,
         wake_at=earliest(step.wake_at, snapshot.facts.recheck_at()),

@@ -32,6 +32,7 @@ from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import offers, servers
 from modules.rollout.plan.model import Claim, Lookup, LookupResult, Observed, earliest
+from modules.rollout.plan.revision import is_unstarted
 
 _MAX_PROVED = 50
 _IDLE_REASONS = (RolloutReason.NO_NODE_UPGRADED, RolloutReason.RELEASE_WITHDRAWN)
@@ -390,11 +391,19 @@ def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) 
     """Say what must happen before an available release may begin, or return None if it may begin now."""
     status = rollout.status
     is_stuck = 0 < parse_time(status.doubt_end_time) <= now or status.reason == RolloutReason.WAITING_FOR_SERVERS
+    is_stuck = is_stuck or is_unstarted(status) or _is_in_doubt(status)
     if busy := _explain_busy(rollout, is_stuck=is_stuck):
         return f"begins once {busy}"
     if not servers.have_taken(offer.version, rollout, claim) and _obeys_skew(rollout, offer, claim):
         return "begins once the servers have taken it"
     return None
+
+
+def _is_in_doubt(status: RolloutStatus) -> bool:
+    """Return whether a failure or an alert holds up the revision, which only a comparison has kept from failing."""
+    has_failure = any(entry.excuse and not entry.recovered for entry in status.comparisons or ())
+    has_alert = any(entry.count and not entry.clear_time for entry in (status.earlier_series or {}).values())
+    return bool(status.doubt_end_time) and (has_failure or has_alert)
 
 
 def _explain_undone(rollout: NodeRollout, offer: Offer, claim: Claim) -> str | None:
@@ -438,6 +447,8 @@ def _list_needed(rollout: NodeRollout, goal: str, releases: Releases, claim: Cla
 
     # An entry is needed only if some node is still below it. Otherwise no node could prove it.
     present = _list_present_versions(rollout, claim, observed)
+    if not present:  # That all hosts are switched off is no reason to skip an entry.
+        present = {running_version(node, rollout.spec.template.target) for node in claim.nodes.values()}
     return [step for step in steps if any(is_newer(step, version) for version in present)]
 
 

@@ -20,7 +20,9 @@ def list_repairs(snapshot: Snapshot) -> tuple[str, ...] | None:
     if not snapshot.failed_predecessors:
         return None
     reachable = (name for name in sorted(snapshot.index.left_broken) if not snapshot.nodes[name].is_unusually_absent)
-    return tuple(dict.fromkeys((*(snapshot.status.repairs or ()), *reachable)))[:_MAX_LISTED] or None
+    names = dict.fromkeys((*(snapshot.status.repairs or ()), *reachable))
+    cleared = {name for name, entry in snapshot.comparisons.items() if entry.excuse and entry.recovered}
+    return tuple(name for name in names if name not in cleared)[:_MAX_LISTED] or None
 
 
 def find_pause(snapshot: Snapshot) -> Step | None:

@@ -53,6 +53,17 @@ def as_revision(status: RolloutStatus) -> Revision:
     return Revision(revision=status.revision, release=status.release, version=status.version, adopted=status.adopted)
 
 
+def is_unstarted(status: RolloutStatus) -> bool:
+    """Return whether the revision is under way, but has neither started a host nor begun a soak."""
+    has_begun = any(
+        row.upgraded or row.failed or row.rolled_back or row.reached or row.soak_start_time
+        for row in status.stages or ()
+    )
+    if status.adopted and status.updated:  # An earlier rollout of this name may have started these.
+        return False
+    return status.phase == api.PROGRESSING and status.attempt == 1 and not (has_begun or status.in_progress)
+
+
 def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
     """Return whether a record of the rollout with this UID, or of an earlier one of its name, is from the revision.
 
@@ -193,7 +204,7 @@ def _begin_revision(
     may_be_behind = status.adopted and rollout.spec.follow is not None and not has_started
     # A version that was only assumed until the hosts had reported is not abandoned, or an undo would take it off.
     has_waited = status.is_auto_suspended or status.reason == RolloutReason.NO_NODE_UPGRADED
-    was_assumed = may_be_behind and has_waited and status.failure is None
+    was_assumed = may_be_behind and (has_waited or is_unstarted(status)) and status.failure is None
     abandoned = status.abandoned if was_assumed else _list_abandoned(status, template.version)[-_MAX_ABANDONED:]
     offers = (releases.taken, *(releases.via_offers or ())) if releases else ()
     return RolloutStatus(
@@ -226,7 +237,7 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
     )
     earlier = [replace(revision, completed=revision.completed and not is_undone) for revision in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
-    last = replace(last, withdrawn=status.reason == RolloutReason.RELEASE_WITHDRAWN)
+    last = replace(last, withdrawn=status.reason == RolloutReason.RELEASE_WITHDRAWN or is_unstarted(status))
 
     # A completed revision of the `coming` version itself stays listed, because an undo must take that version off.
     proven = {
@@ -296,6 +307,8 @@ def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutS
         from_start = True
     rows = () if from_start else status.stages or ()
     kept = tuple(replace(row, reached=0) for row in rows if row.phase != api.FAILED)
+    forgiven = tuple(replace(entry, is_blamed=False) for entry in status.comparisons or ())
+    status = replace(status, comparisons=forgiven or None)
     return replace(
         status, failure=None, doubt_end_time=None, stages=kept, reinstall=_list_changed(nodes, status.version)
     )

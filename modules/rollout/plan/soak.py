@@ -17,11 +17,12 @@ from beehive.api.version import same
 from beehive.api.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
+from modules.rollout.plan import earlier_series
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
 from modules.rollout.plan.jobs import list_entries
-from modules.rollout.plan.model import Step, waiting_step
+from modules.rollout.plan.model import Step, describe_series, waiting_step
 from modules.rollout.plan.verdicts import UNANSWERED, Finding, SoakJudge, Verdict
 
 _MAX_NAMED = 200
@@ -33,7 +34,7 @@ _MAX_DELAY = 3650 * proof.DAY
 """A host can report counts whose soak would end beyond any date."""
 _CHECKPOINTS = 20
 """How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
-_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
+_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.EXCUSED, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
 _OPEN = (*_DOUBTS, Finding.AWAY, Finding.ASKED, Finding.RUNNING)
 
 
@@ -65,6 +66,7 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
         asked_from = max(earliest_end, (parse_time(row.asked_time) or now) - _ANSWER_DELAY)
         evidence = of_stage(snapshot, row, share, verdicts | _find_stale(evidence, asked_from))
     row = _note_checkpoint(snapshot, stage, row) if judge.uses_clocks else row
+    row = replace(row, ready_marks=judge.marks.by_name)
     soak = _Soak(snapshot, stage, _record(evidence, row, end), evidence, earliest_end, end)
     if failure := evidence.find_failure(row.name) or _check_queries(snapshot, stage, parse_time(row.soak_start_time)):
         return Step(reason=failure.reason, row=soak.row, failure=failure), evidence
@@ -95,6 +97,7 @@ def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched
         healths = ((name, snapshot.nodes[name].health) for name in watched)
         shown = {name for name, health in healths if health and health.repeating}
         shown.update(memory.name for memory in row.soaks or () if memory.excess)
+        shown.update(name for name, entry in snapshot.comparisons.items() if entry.excuse and name in watched)
         row = replace(row, promoted_despite=tuple(sorted(shown)[:_MAX_NAMED]) or None)
     promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
     return replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
@@ -187,11 +190,42 @@ def _checks_work(soak: _Soak) -> Step | None:
     return None
 
 
+def _earlier_series_have_ended(soak: _Soak) -> Step | None:
+    """Wait for one soak without the series that a check returned before the release. A promotion accepts them."""
+    snapshot = soak.snapshot
+    for check in () if soak.row.promoted_time else soak.stage.checks or ():
+        earlier = earlier_series.find(snapshot.status, check.query)
+        end = parse_time(earlier.clear_time) + soak.stage.soak_seconds if earlier.clear_time else None
+        if not earlier.count or (end and end <= snapshot.observed.now):
+            continue
+        result = snapshot.observed.checks.get(check.query)
+        series = describe_series(result.series) if result and result.series else "a series"
+        step = waiting_step(
+            RolloutReason.CHECKING,
+            f"check {check.name} returns {series}, as it did before the upgrade, so the stage waits for that to end",
+            remedy="if the release is not the cause, end the soak",
+            command=f"beehive rollout promote {snapshot.rollout.metadata.name}",
+        )
+        if end:
+            message = f"soaking until {rfc3339(end)}, to see that check {check.name} stays clear"
+            step = waiting_step(RolloutReason.SOAKING, message)
+        row = replace(soak.row, soak_end_time=rfc3339(end) if end else None)
+        return replace(step, row=row, wake_at=end, doubted=list(soak.evidence.verdicts))
+    return None
+
+
+def _failures_are_compared(soak: _Soak) -> Step | None:
+    comparisons = soak.snapshot.comparisons
+    names = [name for name in soak.evidence.find(Finding.EXCUSED) if comparisons[name].asked_at]
+    message = "has had a failure, which is being compared with its past and with the hosts that lack the release"
+    return waiting_step(RolloutReason.CHECKING, message, names) if names and _find_doubted(soak) else None
+
+
 def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     """Say what was seen on the hosts that must make up for interruptions, once that has taken too long."""
     snapshot = soak.snapshot
     doubted = _find_doubted(soak)
-    interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING)
+    interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING, Finding.EXCUSED)
     is_late = snapshot.observed.now >= (parse_time(snapshot.status.doubt_end_time) or math.inf)
     if not (doubted and interrupted and is_late):
         return None
@@ -214,6 +248,9 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
 
 def _explain_excess(soak: _Soak) -> list[WaitStatus]:
     verdicts = soak.evidence.verdicts
+    if excused := soak.evidence.find(Finding.EXCUSED):
+        message = f"has had a failure: {soak.snapshot.template.target or 'the service'} {verdicts[excused[0]].reason}"
+        return [wait_of(WaitCode.OBSERVING, message, excused[:1])]
     if repeating := soak.evidence.find(Finding.REPEATING):
         return [wait_of(WaitCode.OBSERVING, verdicts[repeating[0]].reason, repeating[:1])]
     interrupted = soak.evidence.find(Finding.INTERRUPTED)[:1]
@@ -300,8 +337,10 @@ def _version_stays(soak: _Soak) -> Step | None:
 
 _WAITS: tuple[Callable[[_Soak], Step | None], ...] = (
     _checks_work,
+    _earlier_series_have_ended,
     _is_approved_if_requested,
     _hosts_are_as_steady_as_before,
+    _failures_are_compared,
     _hosts_are_there,
     _time_is_up,
     _checks_have_run,
@@ -356,7 +395,9 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> WaitStatus | None
 def _check_queries(snapshot: Snapshot, stage: Stage, begun: float) -> Failure | None:
     for check in stage.checks or ():
         result = snapshot.observed.checks.get(check.query)
-        if result is not None and result.found and result.asked_at >= begun - 1:  # the start was rounded up
-            message = f"check {check.name} returned {result.found}"
+        if result is None or result.asked_at < begun - 1:  # The start was rounded up.
+            continue
+        if series := earlier_series.list_new(snapshot.status, check.query, result):
+            message = f"check {check.name} returned {describe_series(series)}"
             return Failure(stage=stage.name, reason=api.CHECK_FAILED, message=message, check=check.name)
     return None

@@ -99,7 +99,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | No
         return replace(step, reason=pause.reason, waits=pause.waits, doubted=pause.doubted, row=row)
     if step.reason == RolloutReason.STAGE_PASSED:
         row = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
-        row = replace(row, soaks=None, soak_end_time=None, asked_time=None, observed_time=None)
+        row = replace(row, soaks=None, soak_end_time=None, asked_time=None, observed_time=None, ready_marks=None)
     return replace(step, row=row)
 
 

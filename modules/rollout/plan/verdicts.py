@@ -4,19 +4,17 @@ import math
 import zlib
 from collections.abc import Sequence
 from enum import Enum
-from functools import cached_property
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import proof, readiness
+from beehive.api import blame, proof, readiness
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import Health
-from beehive.api.node import Node, ready_changed_at
-from beehive.api.noderollout import NodeSoak, StageStatus
+from beehive.api.noderollout import Comparison, NodeSoak, StageStatus
 from beehive.api.presence import Presence
-from beehive.api.version import same
 from beehive.environment import parse_time, rfc3339
+from modules.rollout.plan import comparisons
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.observe import ObservedNode
 from modules.rollout.plan.old_agents import Reader, Reading, time_recovery
@@ -32,6 +30,7 @@ class Finding(Enum):
     BAD = "bad"
     ABSENT = "unusually absent"
     DOWN = "down without having failed, or not known to have recovered"
+    EXCUSED = "failed as it did before or as other hosts do, and short of a clean soak"
     REPEATING = "interrupted again and again at present"
     UNKNOWN = "of unknown health"
     INTERRUPTED = "interrupted more often than its past predicts"
@@ -59,6 +58,8 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
     """Return the verdict of a host that is bad, down, unusually absent or keeps being interrupted, or else None."""
     seen = snapshot.nodes[name]
     health = seen.health
+    if health and (comparison := _find_unblamed(snapshot, name)):
+        return _judge_doubt(snapshot, comparison, health, row) or _judge_availability(seen, row)
     if health and health.failure:
         if seen.record and snapshot.is_of_attempt(seen.record):
             return Verdict(Finding.BAD, health.failure)
@@ -68,6 +69,31 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
                 return Verdict(Finding.BAD, health.failure)
             return Verdict(Finding.DOWN, health.failure, due=0.0 if seen.can_answer else math.inf)
     return _judge_availability(seen, row)
+
+
+def _find_unblamed(snapshot: Snapshot, name: str) -> Comparison | None:
+    """Return the comparison of a host whose failure is excused, or has yet to be compared."""
+    health = snapshot.nodes[name].health
+    comparison = snapshot.comparisons.get(name)
+    if comparison is None or health is None or health.failure_kind not in blame.FAULTS:
+        return None
+    has_new_failure = comparison.recovered and (comparison.asked_at or (health.owes_counts and health.is_broken))
+    return comparison if has_new_failure or not comparison.is_blamed else None
+
+
+def _judge_doubt(snapshot: Snapshot, comparison: Comparison, health: Health, row: StageStatus) -> Verdict | None:
+    """Count such a host as down until it has had one clean soak, or a promotion has accepted that."""
+    seen = snapshot.nodes[comparison.name]
+    excuse = blame.EXCUSES.get(comparison.excuse or "")
+    reason = f"{health.failure}, but {excuse}" if excuse else health.failure
+    if comparison.asked_at or not comparison.counted or (health.owes_counts and seen.can_answer):
+        return Verdict(Finding.EXCUSED, reason, 0.0 if seen.can_answer else math.inf)
+    if comparison.recovered or excuse is None or comparison.name in (row.promoted_despite or ()):
+        return None
+    if not (health.counts and health.is_working and seen.is_soaking):
+        return Verdict(Finding.EXCUSED, reason)
+    missing = comparisons.find_clean_soak(snapshot, comparison.name) - health.counts.clean_seconds
+    return Verdict(Finding.EXCUSED, reason, health.asked_at + missing)
 
 
 def _judge_availability(seen: ObservedNode, row: StageStatus) -> Verdict | None:
@@ -132,6 +158,9 @@ class SoakJudge:
         """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
         self.uses_clocks = False
         self._running = Verdict(Finding.RUNNING, due=end)
+        others = (snapshot.nodes[name] for name in comparisons.list_unchanged(snapshot))
+        soaking = (snapshot.nodes[name].node for name in names)
+        self.marks = readiness.mark_nodes(row.ready_marks, soaking, [seen.node for seen in others], self._now)
 
     def judge(self, name: str) -> Verdict:
         """Return the host's verdict. One that was bad once stays so for this soak."""
@@ -148,18 +177,17 @@ class SoakJudge:
         if seen.presence is not Presence.PRESENT or seen.is_unusually_absent or seen.has_faulty_target:
             return False
         has_joined_late = seen.record is not None and seen.record.ended > self._start
-        return seen.is_ready and not has_joined_late and ready_changed_at(seen.node) <= self._start
+        return seen.is_ready and not has_joined_late and not self.marks.changed_at(seen.node)
 
     def _judge_in_full(self, name: str, seen: ObservedNode) -> Verdict:
-        health = seen.health
         start = self._start
         if seen.record and seen.record.ended > start:
             start = min(seen.record.ended, rfc3339(self._now))
         state = judge_present_state(self._snapshot, name, self._row)
         if state and state.finding is Finding.BAD:
             return state
-        if health and health.is_broken and not health.is_stopped:
-            return Verdict(Finding.BAD, health.reason)
+        if outage := self._judge_outage(name, seen.health):
+            return outage
         lapse = self._find_lapse(seen, start)
         if lapse is readiness.Lapse.CERTAIN or name in self._unhealthy:
             return Verdict(Finding.BAD)
@@ -172,18 +200,22 @@ class SoakJudge:
         is_excused = start > self._start and verdict.finding is Finding.RUNNING
         return verdict._replace(weight=0) if is_excused else verdict
 
+    def _judge_outage(self, name: str, health: Health | None) -> Verdict | None:
+        """A target that is broken during the soak is bad, unless it was stopped or its failure is in doubt."""
+        if health is None or not health.is_broken or health.is_stopped:
+            return None
+        doubt = _find_unblamed(self._snapshot, name)
+        is_from_before_retry = doubt and doubt.counted and not doubt.excuse and health.counts and not doubt.asked_at
+        return None if doubt and not is_from_before_retry else Verdict(Finding.BAD, health.reason)
+
     def _find_lapse(self, seen: ObservedNode, start: str) -> readiness.Lapse | None:
+        if seen.health and seen.health.is_broken and not seen.health.is_stopped:
+            return None  # The target may be the kubelet, and its failure has been judged.
         changed_at = seen.record.ended if seen.record else None
         host = readiness.SoakingHost(
             seen.node, seen.health, seen.is_ready, seen.can_answer, seen.is_soaking, changed_at
         )
-        return readiness.find_lapse(host, start, self._now, lambda: self._unchanged)
-
-    @cached_property
-    def _unchanged(self) -> list[Node]:
-        """The nodes whose hosts are up and run another version."""
-        present = (seen for seen in self._snapshot.nodes.values() if seen.can_answer and not seen.is_in_progress)
-        return [seen.node for seen in present if not same(seen.version, self._snapshot.status.version)]
+        return readiness.find_lapse(host, start, self._now, self.marks)
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
         end = self._end if start == self._start else parse_time(start) + self._length

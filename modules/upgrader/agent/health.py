@@ -22,13 +22,18 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.blame import FAULTS
 from beehive.api.inventory import (
+    CRASHES,
+    FAILED_PROBES,
     HOST_RECOVERING,
     HOST_SHUTTING_DOWN,
     HOST_UNCLEAN_BOOT,
     HOST_UP,
+    MAX_RECENT_FAULTS,
     Counts,
     Health,
+    RecentFault,
     RunCounts,
 )
 from beehive.api.version import is_newer, same
@@ -37,7 +42,7 @@ from beehive.messages.tasks import WatchHealth
 from modules.upgrader.agent.history import HostHistory
 from modules.upgrader.agent.inventory import changed_at
 from modules.upgrader.agent.pod_health import PodHealth, release_volumes
-from modules.upgrader.agent.target_counts import TargetCounts
+from modules.upgrader.agent.target_counts import Bursts, TargetCounts
 from modules.upgrader.agent.target_health import TargetHealth
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import Plan, Record, host_records
@@ -62,6 +67,8 @@ _MIN_EXIT_PERIOD = 60.0
 """A short past cannot show that it did not do so before. The period then shrinks with the past, down to this."""
 _QUIET_PAST = 100
 """Twice as many exits count too, if its past without any is this many times as long as its runs are now."""
+_SAVED_FAILURES = 2
+"""So many of a release's failures are counted on the disk at once, so that a power cut does not lose them."""
 _log = logging.getLogger(__name__)
 
 
@@ -75,6 +82,7 @@ class _Failure(Struct, frozen=True):
     """The `CrashDetector.judged_run` at that time, so that a restarted agent does not count the same crash again."""
     offset: int | None = None
     """By how much the cloud's clock was ahead when that was first known. The host's may be set afterwards."""
+    kind: str = ""
 
 
 class _Disturbance(NamedTuple):
@@ -121,6 +129,9 @@ class _Followed:
         self.running_since: float | None = None
         """From when its running time has yet to be counted, or None while it does not run."""
         self.exit_times: deque[float] = deque(maxlen=_MAX_EXITS)
+        self.restarts = Bursts()
+        self.faults: deque[tuple[str, float]] = deque(maxlen=MAX_RECENT_FAULTS)
+        """The kind and the time of its last faults."""
 
 
 class HealthMonitor:
@@ -251,12 +262,15 @@ class HealthMonitor:
 
     def _with_host(self, health: Health, counts: TargetCounts) -> Health:
         host = HOST_SHUTTING_DOWN if self._is_shutting_down else health.host
+        harm, harm_repeats = counts.find_harm()
         return replace(
             health,
             host=host,
             usual_absence=counts.usual_absence,
             is_new=counts.is_new,
             repeating=counts.find_series() or "",
+            harm=harm,
+            harm_repeats=harm_repeats,
         )
 
     def _read_records(self) -> None:
@@ -368,10 +382,10 @@ class HealthMonitor:
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
         exits = self._count_ends(followed, counts, host, is_excused=was_in_grace)
-        if failure := failure or boot_failure or exits:
-            counts.note_failure()
-            followed.counts = None
-        self._remember(name, host, followed, failure)
+        fault = CRASHES if boot_failure else target.fault
+        failure = failure or boot_failure or exits
+        self._count_fault(followed, counts, fault, has_failed=failure is not None)
+        self._remember(name, host, followed, failure, fault)
         self._set_examined(name, None if target.is_in_grace else target.crashes.examined_until)
         followed.running_since = now if target.is_running and not target.is_in_grace else None
 
@@ -381,6 +395,19 @@ class HealthMonitor:
         elif question and needs_answer:
             self._answer(name, host, question, now)
 
+    def _count_fault(self, followed: _Followed, counts: TargetCounts, fault: str | None, *, has_failed: bool) -> None:
+        assert self._history
+        if fault:
+            followed.faults.append((fault, self._clock()))
+        if fault in FAULTS:
+            counts.add(Counts(crashes=int(fault == CRASHES), failed_probes=int(fault == FAILED_PROBES)))
+            followed.counts = None
+        if has_failed:
+            counts.note_failure()
+            followed.counts = None
+            if counts.failures <= _SAVED_FAILURES:
+                self._history.save_soon()
+
     def _count_ends(self, followed: _Followed, counts: TargetCounts, host: Host, *, is_excused: bool) -> str | None:
         """Count the target's new interruptions. Return a failure if it keeps exiting, unless it did so before."""
         ends = followed.target.crashes.interruptions
@@ -388,7 +415,10 @@ class HealthMonitor:
         if not ends or is_excused or host.services.is_shutting_down():
             return None
         exit_times = [end.at for end in ends if end.cause is EndCause.EXITED]
-        counts.add(Counts(exits=len(exit_times), restarts=len(ends) - len(exit_times)))
+        counts.add(Counts(exits=len(exit_times)))
+        now = self._clock()
+        for _ in range(len(ends) - len(exit_times)):
+            counts.add(Counts(restarts=1, repeated_restarts=followed.restarts.note(now, now)))
         followed.counts = None
         followed.exit_times.extend(exit_times)
         past = counts.report().past
@@ -416,6 +446,7 @@ class HealthMonitor:
             self._history.targets[name].report(),
             back_for=None if returned_at is None else int(now - returned_at),
             has_wrong_clock=max(set_back, abs(self._offset)) > _MAX_CLOCK_ERROR,
+            recent=tuple(RecentFault(kind, int(now - at)) for kind, at in followed.faults),
         )
 
     def _apply_disturbance(self, name: str, followed: _Followed, now: float) -> str | None:
@@ -431,7 +462,7 @@ class HealthMonitor:
             return None
         return followed.target.crashes.find_crash_before_boot(self._history.previous_boot, examined_until)
 
-    def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None) -> None:
+    def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None, fault: str | None) -> None:
         """Save the target's first failure, or the fact that a crash was excused.
 
         A later failure is saved only after a new request from the cloud.
@@ -441,7 +472,7 @@ class HealthMonitor:
         judged_run = followed.target.crashes.judged_run
         request = self._requests.get(name)
         if failure:
-            followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run)
+            followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run, kind=fault or "exits")
         elif followed.change and judged_run != followed.latest.run:  # Otherwise a restarted agent would count it.
             followed.latest = replace(followed.latest, change=followed.change, run=judged_run)
         if request and followed.latest.text and followed.latest.offset is None:
@@ -473,7 +504,7 @@ class HealthMonitor:
         health = replace(
             followed.target.health, failure=saved.text, failed_at=failed_at, host=host, is_booting=is_booting
         )
-        health = replace(health, pods=followed.pod_doubt or "")
+        health = replace(health, pods=followed.pod_doubt or "", failure_kind=saved.kind)
         if followed.answered and name in self._questions:
             return replace(
                 health, asked_at=followed.answered.sent_at, steady_since=followed.steady_since, counts=followed.counts

@@ -20,7 +20,7 @@ from msgspec import Struct
 from beehive.api.inventory import Counts
 from beehive.api.proof import DAY, HOUR
 from beehive.files import read_bytes
-from modules.upgrader.agent.target_counts import TargetCounts
+from modules.upgrader.agent.target_counts import Bursts, TargetCounts
 from modules.upgrader.host.host import Host
 
 _FIRST_SAVE = 600.0
@@ -86,6 +86,7 @@ class HostHistory:
         self._loss: _Loss | None = _Loss(now, is_boot=self.previous_boot is not None)
         """None while there is a session."""
         self._session_began = -math.inf
+        self._bursts = Bursts()
         self.returned_at: float | None = None
         """When a session last began after a boot or after another session."""
         self._return: _Return | None = None
@@ -134,6 +135,8 @@ class HostHistory:
             return
         if was_hub_away and loss.is_counted:
             self._add(Counts(lost_links=-1))
+        elif loss.is_counted:
+            self._add(Counts(repeated_lost_links=self._bursts.note(loss.at, now)))
 
         # A release that cuts the network must not soak while its host is cut off.
         credited: Counter[str] = Counter()

@@ -2,12 +2,15 @@
 
 import math
 from collections.abc import Iterable
+from itertools import zip_longest
+from typing import Any
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from beehive.api.inventory import ChangeCounts, Counts, RunCounts
+from beehive.api import blame, proof
+from beehive.api.inventory import BURST_LENGTHS, CRASHES, ChangeCounts, Counts, RunCounts
 from beehive.api.proof import DAY, HOUR, INTERRUPTIONS
 
 _WEEK = 7 * DAY
@@ -22,6 +25,23 @@ _MAX_SPACING = 3 * HOUR
 _MAX_CHANCE = 1e-5
 _MIN_CALM = 600
 """A series has ended after three times its spacing without another interruption, and at least so many seconds."""
+_HARMS = blame.FAULTS | INTERRUPTIONS
+_MIN_HARM = 8
+_HARM_FACTOR = 3
+"""Events other than crashes are harm from this number on, and at so many times their former rate."""
+
+
+class Bursts:
+    """Tells which events of one kind only continue a burst."""
+
+    def __init__(self) -> None:
+        self._began = [-math.inf] * len(BURST_LENGTHS)
+
+    def note(self, began: float, ended: float) -> tuple[int, ...]:
+        """Return for each of the `BURST_LENGTHS` 1 if the event lies within the last burst, and otherwise 0."""
+        repeats = tuple(int(ended - first <= length) for first, length in zip(self._began, BURST_LENGTHS, strict=True))
+        self._began = [first if repeat else began for first, repeat in zip(self._began, repeats, strict=True)]
+        return repeats if any(repeats) else ()
 
 
 class _Week(Struct, omit_defaults=True):
@@ -63,6 +83,8 @@ class TargetCounts(Struct):
     change: str = ""
     """The target's last change of any kind when `examined_until` was set."""
     since_reboot: ChangeCounts | None = None
+    harm_ends: dict[str, int] = {}
+    """By kind of event that clearly exceeds the past, the running time in `since` until which that is reported."""
 
     def note_own_reboot(self) -> None:
         """Begin the counts by which a reboot policy judges the new kernel."""
@@ -78,6 +100,7 @@ class TargetCounts(Struct):
         self.follows_series = has_series and not was_withdrawn
         self.recent = {}
         self.series_ends = {}
+        self.harm_ends = {}
         if not (was_withdrawn or is_suspect):
             self.past = _join_short([*self.past, *self.weeks])[-_KEPT_WEEKS:]
         self.past = self.past or [_Week()]
@@ -87,6 +110,7 @@ class TargetCounts(Struct):
         self.failed_after = 0
 
     def add(self, counts: Counts) -> None:
+        counts = replace(counts, detailed_seconds=counts.seconds)
         if self.weeks[-1].length >= _WEEK:
             self.weeks = [*self.weeks, _Week()][-_KEPT_WEEKS:]
         self.since = _total((self.since, counts))
@@ -99,6 +123,33 @@ class TargetCounts(Struct):
         for kind in INTERRUPTIONS:
             if number := getattr(counts, kind):
                 self._note_recent(kind, number)
+        for kind in _HARMS:
+            if self.past and getattr(counts, kind) > 0:
+                self._note_harm(kind)
+
+    def _note_harm(self, kind: str) -> None:
+        """Compare the last week or two with the past. Later than that, only crashes are put down to the release."""
+        lately = _total(week.counts for week in self.weeks[-2:])
+        past = self.report().past
+        soak = DAY if proof.is_detailed(past) else 0  # Without a soak, no burst is merged.
+        count = proof.count_bursts(lately, kind, soak)
+        if kind == CRASHES:
+            is_harm = not blame.is_usual(count, blame.predict(kind, lately.seconds, past))
+        else:
+            predicted = (proof.count_bursts(past, kind, soak) + 1) * lately.seconds / max(past.seconds, DAY)
+            is_early = len(self.weeks) <= 2 or self.since.seconds < self.harm_ends.get(kind, 0)
+            is_harm = is_early and count >= max(_MIN_HARM, _HARM_FACTOR * predicted)
+        if is_harm:  # It must not end between two of its events, or each would cause a warning.
+            self.harm_ends[kind] = self.since.seconds + min(_WEEK, max(DAY, 6 * lately.seconds // count))
+
+    def find_harm(self) -> tuple[str, bool]:
+        """Return the values for `Health.harm` and `Health.harm_repeats`."""
+        harms = (
+            (noun, sum(getattr(week.counts, kind) for week in self.weeks[-3:]) > 1)
+            for kind, noun in _HARMS.items()
+            if self.since.seconds < self.harm_ends.get(kind, 0)
+        )
+        return max(harms, key=lambda harm: harm[1], default=("", False))
 
     def _note_recent(self, kind: str, number: int) -> None:
         """Note interruptions, or take one back. Only a series that begins in a release's first week counts."""
@@ -121,7 +172,8 @@ class TargetCounts(Struct):
     def _find_spacing(self, kind: str, times: list[int]) -> int | None:
         """Return the mean spacing of the longest series with which these interruptions end, if they do."""
         past = self.report().past
-        rate = (getattr(past, kind, 0) + 1) / max(past.seconds, HOUR)
+        before = past.crashes + past.failed_probes if kind == "failures" else getattr(past, kind)
+        rate = (before + 1) / max(past.seconds, HOUR)
         for gaps in reversed(range(_SERIES[0] - 1, len(times))):
             span = times[-1] - times[-1 - gaps]
             if span <= gaps * _MAX_SPACING and (rate * span) ** gaps / math.factorial(gaps) < _MAX_CHANCE:
@@ -176,7 +228,13 @@ class TargetCounts(Struct):
 
 
 def _total(parts: Iterable[Counts]) -> Counts:
-    return Counts(*(max(0, sum(values)) for values in zip(*map(astuple, parts), strict=True)))
+    return Counts(*map(_sum_field, zip(*map(astuple, parts), strict=True)))
+
+
+def _sum_field(values: tuple[Any, ...]) -> Any:
+    if isinstance(values[0], tuple):
+        return tuple(map(sum, zip_longest(*values, fillvalue=0)))
+    return max(0, sum(values))
 
 
 def _join_short(weeks: Iterable[_Week]) -> list[_Week]:

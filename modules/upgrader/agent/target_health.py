@@ -8,7 +8,20 @@ import math
 from collections import Counter
 from typing import NamedTuple
 
-from beehive.api.inventory import DEGRADED, DOWN, HEALTHY, MAX_HEALTH_TEXT, UNHEALTHY, UNKNOWN_HEALTH, Health
+from msgspec.structs import replace
+
+from beehive.api.inventory import (
+    CRASHES,
+    DEGRADED,
+    DOWN,
+    FAILED_PROBES,
+    HEALTHY,
+    MAX_HEALTH_TEXT,
+    MISSED_PROBES,
+    UNHEALTHY,
+    UNKNOWN_HEALTH,
+    Health,
+)
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.text import shortened
 from modules.upgrader.agent.command_probes import run_command_probe
@@ -28,6 +41,11 @@ _MAX_HOLD = 300.0
 _CALM = 3600.0
 """A worsening is a relapse if it follows the previous one within so many seconds."""
 _MAX_COMMAND_INTERVAL = 300.0
+_LOOP = 120.0
+_MAX_RELAPSES = 1
+"""After more relapses, a service that runs for a moment does not count as back."""
+_LASTING = 300.0
+"""Seconds after which a failed probe counts again, so that a brief one in the past excuses none that lasts."""
 
 
 class _Grace(NamedTuple):
@@ -91,6 +109,14 @@ class TargetHealth:
         self._failure: str | None = None
         """The failure that the observation in progress has found, which `observe` returns."""
         self._grace: _Grace | None = None
+        self.fault: str | None = None
+        """The kind of `RecentFault` that the last observation has found."""
+        self._has_failed = has_failed
+        self._failed_at = -math.inf
+        self._relapses = 0
+        """How often in a row it has failed again within `_LOOP` seconds."""
+        self._unhealthy_since: float | None = None
+        self._counts_again_after = _LASTING
 
     @property
     def is_in_grace(self) -> bool:
@@ -110,17 +136,50 @@ class TargetHealth:
         With `is_watched`, the cloud is waiting for this target's health, so its command probes run too.
         """
         self._failure = None
+        self.fault = None
+        is_idle = False
         self._began = min(self._began, now)
         try:
             health = self._excuse(self._look(now, is_watched=is_watched, is_verified=is_verified), now)
+            is_idle = self._has_failed and not self._status.pid and self.crashes.is_idle(self._status)
         except (BeehiveError, OSError) as error:
             health = _health(UNKNOWN_HEALTH, f"its service cannot be observed: {describe_error(error)}")
         self.is_undecided = health is None
         self.is_running = health is not None and health.is_working
         if health:
+            self._note_relapse(health, now)
             self._settle(health, now)
             self._is_recovering = self.health.state != HEALTHY
+            self._note_lasting(health, now)
+            self._qualify(health, is_idle=is_idle)
+        self._has_failed |= self._failure is not None
         return self._failure
+
+    def _note_relapse(self, observed: Health, now: float) -> None:
+        if self._failure or (self.health.is_back and observed.is_broken):
+            self._relapses = self._relapses + 1 if now < self._failed_at + _LOOP else 0
+            self._failed_at = now
+        elif now >= self._failed_at + _LOOP:
+            self._relapses = 0
+
+    def _note_lasting(self, observed: Health, now: float) -> None:
+        if observed.state != UNHEALTHY:
+            self._unhealthy_since = None
+        elif self._unhealthy_since is None:
+            self._unhealthy_since = now
+            self._counts_again_after = _LASTING
+            self.fault = self.fault if self._failure else FAILED_PROBES
+        elif now >= self._unhealthy_since + self._counts_again_after:
+            self._counts_again_after *= 2
+            self.fault = FAILED_PROBES
+
+    def _qualify(self, observed: Health, *, is_idle: bool) -> None:
+        """Say whether a target that is reported as broken was only stopped, or works again."""
+        if self.health.is_broken:
+            is_idle = self.health.state == DOWN and not self._failure and (is_idle or self.health.is_idle)
+            works = observed.is_working or (self.health.is_back and not observed.is_broken)
+            is_back = works and self._relapses <= _MAX_RELAPSES
+            self.health = replace(self.health, is_idle=is_idle, is_back=is_back)
 
     def _excuse(self, health: Health | None, now: float) -> Health | None:
         """Return the health to report, given that a shutdown, a boot or another change may explain a fault.
@@ -133,7 +192,7 @@ class TargetHealth:
         is_new_fault = self._failure is not None or has_just_broken
         if is_new_fault and self._host.services.is_shutting_down():
             if self._grace or not self.crashes.has_own_cause:
-                self._failure = None
+                self._failure = self.fault = None
             return _health(UNKNOWN_HEALTH, "the host is shutting down")
         if self._grace is None:
             return health
@@ -143,7 +202,7 @@ class TargetHealth:
         """Return the health to report during a grace period, and end that period once its time is up."""
         assert self._grace
         is_broken = health is not None and health.is_broken
-        self._failure = None
+        self._failure = self.fault = None
         status = self._status
         if status.starting and not status.pid and not status.restarts:  # The first start waits for other units.
             self._grace = self._grace._replace(began=now)
@@ -276,6 +335,8 @@ class TargetHealth:
             except UnavailableError as error:
                 self._errors[probe] = error.with_traceback(None)
                 self._failures[probe] += 1
+                if self._failures[probe] == 1 and probe in self._passed:
+                    self.fault = self.fault or MISSED_PROBES
             else:
                 self._errors.pop(probe, None)
                 del self._failures[probe]
@@ -318,6 +379,7 @@ class TargetHealth:
         """Return this health, and note its reason as the new failure that `observe` returns."""
         health = _health(state, reason)
         self._failure = health.reason
+        self.fault = FAILED_PROBES if state == UNHEALTHY else CRASHES
         return health
 
 

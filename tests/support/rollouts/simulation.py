@@ -352,6 +352,11 @@ class RolloutSimulation:
                 self._checks[name] = {query: self.prometheus(query) for query in decision.queries}
                 self._ask_hosts(decision)
 
+    def alert_on(self, version: str, series: str = "errors{}") -> CheckResult:
+        """Return the result of a check that has this series once the rollout has brought a host to the version."""
+        is_firing = self.status.version == version and self.status.updated
+        return CheckResult(self.now, (series,) if is_firing else ())
+
     def change_leader(self) -> None:
         """Forget the answers of the sources, as a new leader has none."""
         self._lookups.clear()

@@ -64,7 +64,7 @@ class RebootedFleet(GeneratedFleet):
         self.cloud.query = self._query
 
     async def _query(self, _):
-        return "storage_degraded" if self._recovering else ""
+        return ("storage_degraded",) if self._recovering else ()
 
     async def roll_out(self):
         hosts = list(self.cloud.hosts.values())

@@ -44,6 +44,8 @@ class Outcome(generated.Outcome):
     messages: list[str] = field(default_factory=list)
     false_alarms: list[str] = field(default_factory=list)
     """The critical messages that named a host which was working, or no host that had not been named before."""
+    failed_by_chance: bool = False
+    """Whether the release failed before it had caused a crash, a failed probe, an alert or an exit."""
     had_comparison: bool = False
     """Whether each fault before the failure also showed in its host's past, or on most hosts without the release."""
     untold: list[str] = field(default_factory=list)
@@ -84,6 +86,11 @@ class WeekHost(LivingHost):
         if purpose == "observation" and seconds == 15 and self._works_since == math.inf:
             seconds = max(seconds, (self._loop.time() - self._noticed_at - 1200) / 2)
         super()._after(seconds, purpose, action, *arguments)
+
+    def _observe(self):
+        super()._observe()
+        if self.service.monitor.interval < 15:  # A fault has yet to be confirmed.
+            self._after(self.service.monitor.interval, "observation", self._observe)
 
     def _observe_idly(self, uptime):
         pause = min(self.world.idle_interval, max(600, uptime))
@@ -310,6 +317,8 @@ class WeekFleet(GeneratedFleet):
     def _note_status(self, old, new):
         if new.status.failure and not self.outcome.failure:
             upgraded = [host for host in self.cloud.hosts.values() if host.before is not None]
+            kinds = ("crash", "probe", "alert", "exit")
+            self.outcome.failed_by_chance = not any(host.caused[kind] for host in upgraded for kind in kinds)
             self.outcome.had_comparison = all(
                 self._is_known(host, kind)
                 for host in upgraded
@@ -341,6 +350,7 @@ def summarise(cases):
         "good failed despite a comparison": sum(case["had_comparison"] for case in good),
         "bad passed a stage": sum(case["soaks_needed"] is not None for case in bad),
         "bad passed a stage that it had harmed": sum(bool(case["passed_with_harm"]) for case in bad),
+        "bad failed by chance": sum(case["failed_by_chance"] for case in bad),
         "hosts that bad reached": sum(case["installed"] for case in bad),
         "nobody told": sum(bool(case["untold"]) for case in cases),
         "median messages for good": statistics.median(messages),

@@ -193,7 +193,10 @@ def _what_is_left(job: NodeUpgradeJob) -> Iterator[str]:
         if not any(command in line for line in _remedies(job)):
             yield _fix_advice(job)
     elif not failed and reason_codes & codes.RETRIED:
-        yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
+        advice = f"To retry those that were unavailable, run: {command}"
+        if rollout := owner_of(job.metadata):
+            advice = f"Its rollout decides when they follow. To see that, run: beehive rollout describe {rollout}"
+        yield f"Skipped: {nodes(status.skipped)}. {advice}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:

@@ -160,7 +160,7 @@ def test_catch_up_that_an_absent_host_holds_up_is_reported():
 
 def test_host_in_a_boot_loop_is_named_after_its_rollout():
     looping = host("a", replace(UP, repeating="unclean boot"), version=NEW, record={"result": "Succeeded"})
-    assert topics(0, completed(), hosts=[looping]) == ["a Broken"]
+    assert topics(0, completed(), hosts=[looping]) == ["north HostsUnsteady"]
 
 
 def test_host_stays_repaired_through_its_nights():

@@ -12,7 +12,6 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, RejectedError
 from beehive_cli.console.manifests import validate_text
 from beehive_cli.console.rollout import actions, build, plan, render, watch
 from beehive_cli.root import run
-from modules.rollout.plan.model import CheckResult
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.simulation import RolloutSimulation
@@ -215,7 +214,7 @@ def test_terminal_gets_bars_that_fit_and_a_pipe_gets_one_line_per_change(monkeyp
 
 def test_description_gives_the_cause_as_plain_text_and_what_to_do():
     sim = fleet()
-    sim.prometheus = lambda _: CheckResult(sim.now, found='errors{a="\x1b[2J[red]\n"}')
+    sim.prometheus = lambda _: sim.alert_on(NEW, 'errors{a="\x1b[2J[red]\n"}')
     sim.apply(stages=[GATED, REST])
     sim.run()
     lines = render.described(sim.rollout, list(sim.jobs.values()), sim.now, everything=False, screen=None)

@@ -125,7 +125,7 @@ async def test_cluster_without_an_observer_of_etcd_is_no_error(status, is_off):
 
 def test_failed_check_is_marked_whatever_the_message_says():
     sim = RolloutSimulation(1)
-    sim.prometheus = lambda query: CheckResult(sim.now, found="errors{}" if query == "errors" else "")
+    sim.prometheus = lambda query: sim.alert_on(sim.status.version) if query == "errors" else CheckResult(sim.now)
     checks = [{"name": name, "query": name} for name in ("latency", "errors")]
     sim.apply(stages=[{"name": "all", "soakSeconds": 600, "checks": checks}])
     sim.run()

@@ -304,18 +304,24 @@ def test_waiting_host_holds_up_no_other():
     assert (cluster.created, len(cluster.jobs)) == (["a", "ab"], 1)
 
 
-def test_canary_in_its_soak_is_left_until_later():
+@pytest.mark.parametrize("end", ["the stage passes", "a suspension", "a standstill"])
+def test_canary_in_its_soak_is_left_until_later(end):
     cluster = PolicySimulation(pending="ab")
     rollout = decoded(manifest())
     soaking = RolloutStatus(revision=2, stage="canary", stages=(StageStatus(name="canary", phase="Soaking"),))
     cluster.rollouts = [replace(rollout, metadata=replace(rollout.metadata, uid="north"), status=soaking)]
-    record = msgspec.json.encode(Installation(rollout="north", uid="north", revision=2, stage="canary")).decode()
+    record = msgspec.json.encode(
+        Installation(rollout="north", uid="north", revision=2, stage="canary", ended=rfc3339(cluster.now))
+    ).decode()
     cluster.set_host("a", annotations={INSTALLATION: record})
     cluster.run()
     assert cluster.created == ["ab", "b"]
     cluster.reboot("b")
-    cluster.rollouts = [replace(cluster.rollouts[0], status=RolloutStatus(revision=2))]
-    cluster.run()
+    if end == "the stage passes":
+        cluster.rollouts = [replace(cluster.rollouts[0], status=RolloutStatus(revision=2))]
+    elif end == "a suspension":
+        cluster.rollouts = [replace(cluster.rollouts[0], spec=replace(rollout.spec, suspend=True))]
+    cluster.run(25 * HOUR if end == "a standstill" else 0)
     assert cluster.created == ["ab", "b", "a"]
 
 

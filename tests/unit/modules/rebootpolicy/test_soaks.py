@@ -7,9 +7,10 @@ from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
 from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.readiness import Marks, mark_nodes
 from beehive.environment import rfc3339
 from modules.rebootpolicy.records import Observed, observe_rebooted
-from modules.rebootpolicy.soaks import judge
+from modules.rebootpolicy.soaks import Others, judge
 from tests.support.fakes.jobs import START, a_job, a_node
 from tests.support.year.kernels import EFFECTS, measure, run_case
 
@@ -46,7 +47,7 @@ def judged(soak, after, **health):
     """Judge the answer of an agent without counts, so many seconds after its reboot. The pause is 600 s."""
     health = Health(**{"state": "Healthy", "host": "Up", "asked_at": START + after, **health})
     reported = encoded(Inventory(targets=(TargetInfo(name="broker", health=health),)))
-    return judge(soak, a_node("a"), reported, 600, START + after).soak
+    return judge(soak, a_node("a"), reported, 600, START + after, Others(Marks({}, ()), {})).soak
 
 
 @pytest.mark.parametrize("was_broken", [False, True])
@@ -75,7 +76,7 @@ def test_only_a_crash_within_the_pause_stands_until_the_policy_is_resumed(crashe
     ],
 )
 def test_lapse_of_the_hosts_that_were_not_rebooted_excuses_a_node(lapsed, rebooted, role, fails):
-    def node(name):
+    def node(name, lapsed=lapsed):
         node = a_node(name, labels={f"node-role.kubernetes.io/{role}": ""})
         ready = replace(
             node.status.conditions[0], last_transition_time=rfc3339(START + (400 if name in lapsed else -9000))
@@ -92,7 +93,10 @@ def test_lapse_of_the_hosts_that_were_not_rebooted_excuses_a_node(lapsed, reboot
         HostRecord(name=name, job=1, state="Rebooted", since=since, soak=HostSoak(since=since)) for name in rebooted
     )
     policy = NodeRebootPolicy(metadata=ObjectMeta(name="monthly"), spec=RebootPolicySpec(selector=LabelSelector()))
-    status, _ = observe_rebooted(policy, RebootPolicyStatus(hosts=hosts), a_job(pause_seconds=600).spec, observed)
+    marks = mark_nodes(None, [node(name, lapsed="") for name in "abc"], (), START).by_name
+    status, _ = observe_rebooted(
+        policy, RebootPolicyStatus(hosts=hosts, ready_marks=marks), a_job(pause_seconds=600).spec, observed
+    )
     soak = status.hosts[0].soak
     assert (soak.is_clear, soak.failure) == (not fails, "its Node did not stay Ready" if fails else "")
 

@@ -5,13 +5,14 @@ from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api.meta import condition
+from beehive.api.nodeupgradejob import Window
 from beehive.api.version_range import is_in_range, parse_range, version_of_tag
 from beehive.errors import RejectedError, UnavailableError
 from beehive_cli.console.rollout import actions
 from beehive_cli.console.rollout.releases import describe_releases
 from modules.rollout import channels, metrics
 from modules.rollout.config import Config
-from modules.rollout.plan.model import ImageLookup, LookupResult
+from modules.rollout.plan.model import CheckResult, ImageLookup, LookupResult
 from tests.support.fakes.jobs import NEW, OLD, START
 from tests.support.rollouts.cases import K3S_NEW, K3S_NEXT, K3S_OLD, K3S_PATCH, SOAK, add_k3s_node, k3s_cluster
 from tests.support.rollouts.simulation import RolloutSimulation
@@ -800,3 +801,45 @@ def test_only_the_settings_give_a_channel_its_url():
     assert config.channel_url("acme/stable") == "https://example.org/channels/stable"
     assert config.channel_url("k3s/v1.33") == "https://update.k3s.io/v1-release/channels/v1.33"
     assert config.channel_url("other/stable") is None
+
+
+@pytest.mark.parametrize("are_off", [False, True])
+@pytest.mark.parametrize("via", [[], [SECOND]])
+def test_revision_that_has_started_no_host_yields_and_skips_no_entry_of_via(via, are_off):
+    sim = following(via=via)
+    sim.edit_template(windows=(Window(start="23:00", end="23:30"),))
+    offer(sim, SECOND, soaks=0)
+    assert sim.status.version == SECOND
+
+    for name in sim.hosts if are_off else ():
+        sim.leave(name, shuts_down=True)
+    offer(sim, THIRD, soaks=0)
+    for name in sim.hosts:
+        sim.come_back(name)
+    sim.edit_template(windows=None)
+    settle(sim)
+
+    for host in sim.hosts.values():
+        assert [change.new for change in host.program().changes] == [NEW, *via, THIRD]
+
+
+@pytest.mark.parametrize("doubt", [None, "alert", "crash"])
+def test_fix_replaces_a_revision_in_doubt_at_once(doubt):
+    sim = following()
+    canary, rest = sim.rollout.spec.stages
+    sim.edit(stages=(replace(canary, checks=(api.Check(name="errors", query="errors"),)), rest))
+    sim.prometheus = lambda _: CheckResult(sim.now, ("errors{}",) if doubt == "alert" else ())
+    offer(sim, SECOND, soaks=0)
+    if doubt == "crash":
+        host = sim.hosts[sim.started[-1].node]
+        host.past = {"seconds": 10 * DAY, "detailed_seconds": 10 * DAY, "crashes": 1}
+        host.program().crash(sim.now, restarts=True)
+        host.program().since["crashes"] = 1
+        host.program().health["failure_kind"] = "crashes"
+        sim.run()
+        sim.run(30)
+    assert sim.status.failure is None
+
+    offer(sim, THIRD, soaks=0)
+
+    assert sim.status.version == (THIRD if doubt else SECOND)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.year import weeks
 from tests.support.year.generated import EFFECTS, measure, run_case
 
 pytestmark = pytest.mark.slow
@@ -26,3 +27,15 @@ def test_300_bad_and_300_good_releases():
     assert figures["good failed"] == []
     assert len(figures["bad passed"]) <= 0.01 * figures["cases"], figures["bad passed"]
     assert len(figures["good late"]) <= 0.03 * figures["with a past"], figures["good late"]
+
+
+@pytest.mark.parametrize("count", [2, pytest.param(100, marks=[pytest.mark.exhaustive, pytest.mark.timeout(3600)])])
+def test_week_after_a_release_has_no_false_alarm_and_no_silence(count):
+    cases = [weeks.run_case(seed, is_bad=is_bad) for seed in range(count) for is_bad in (False, True)]
+
+    figures = weeks.summarise(cases)
+
+    assert figures["false critical messages"] == 0
+    assert figures["good failed despite a comparison"] == 0
+    assert figures["bad passed a stage that it had harmed"] == 0
+    assert figures["nobody told"] == 0

@@ -11,7 +11,6 @@ from beehive_cli.console.job import actions as job_actions
 from beehive_cli.console.job import explain
 from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.rollout import actions
-from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.hosts import BROKER, CURRENT, FIRST, SECOND
 from tests.support.rollouts.simulation import HOLD, RolloutSimulation
@@ -442,7 +441,7 @@ def test_version_that_completed_with_any_image_is_the_way_back(sim, first_comple
 def test_automatic_rollback_leaves_an_earlier_release_to_an_undo():
     sim, checked = Fleet(), {**APPROVED, "checks": [{"name": "errors", "query": "errors"}]}
     sim.start(checked, onFailure="RollBack")
-    sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
+    sim.prometheus = lambda _: sim.alert_on(NEWER)
     sim.change(version=NEWER)
     assert (sim.status.phase, sim.running()[0]) == ("RolledBack", NEW)
     assert f"{ONE}: still on an abandoned release; take it off: beehive rollout undo north" in sim.status.waiting

@@ -247,7 +247,7 @@ async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, t
         asked.append(loop.time())
         if asked[-1] - asked[0] < outage:
             raise UnavailableError("connection refused")
-        return ""
+        return ()
 
     canary = {**CANARY, "soakSeconds": 70, "checks": [{"name": "errors", "query": "errors"}]}
     async with running(query, stages=[canary, REST]) as harness:
@@ -261,7 +261,7 @@ async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, t
 
 @pytest.mark.parametrize("count", range(4))
 async def test_status_that_is_stored_at_shutdown_leaves_no_check_running(count):
-    query = AsyncMock(return_value="")
+    query = AsyncMock(return_value=())
     canary = {**CANARY, "soakSeconds": 70, "checks": [{"name": "errors", "query": "errors"}]}
     async with running(query, stages=[canary, REST]) as harness:
 
@@ -284,7 +284,9 @@ async def test_lost_request_is_repeated_and_an_answer_ends_with_its_session():
         harness.sim.add_node("done", NEW, canary="true")
         await harness.lead()
         await asyncio.sleep(30)
-        assert [one.body.needs_answer for one in harness.peers.all_of(SendToNode)] == [False, True, True]
+        sent = harness.peers.all_of(SendToNode)
+        assert [command.body.needs_answer for command in sent if command.node == "done"] == [False, True, True]
+        assert [command.body.needs_answer for command in sent if command.node != "done"] == [False, False]
         await harness.answer_health()
         harness.peers.publish(NodeOnline(node="done", epoch=2))
         await asyncio.sleep(600)

@@ -41,7 +41,7 @@ def test_no_error_is_taken_for_an_empty_result(status, body, message):
 
 @pytest.mark.parametrize("key", ["warnings", "infos"])
 def test_remark_does_not_hold_a_stage(key):
-    assert interpret(200, json.dumps(EMPTY | {key: [REMARK]}).encode()) == ""
+    assert interpret(200, json.dumps(EMPTY | {key: [REMARK]}).encode()) == ()
 
 
 @contextlib.asynccontextmanager

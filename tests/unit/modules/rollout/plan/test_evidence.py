@@ -4,6 +4,7 @@ from itertools import pairwise
 
 import pytest
 
+from beehive_cli.console.job import explain
 from beehive_cli.console.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.cases import (
@@ -566,3 +567,17 @@ def test_lapse_that_the_nodes_without_the_release_share_is_no_evidence(is_whole_
         sim.run(40)
     sim.run(SOAK)
     assert sim.versions(BROKER) == {NEW if is_whole_fleet else OLD: 4}
+
+
+def test_job_that_has_skipped_a_host_advises_no_retry_of_its_rollout():
+    sim = soaking()
+    sim.slow = set(sim.nodes)
+    sim.run(SOAK)
+    sim.leave(min(set(sim.nodes) - {started.node for started in sim.started}))
+    sim.slow.clear()
+    sim.run(200)
+    sim.run(200)
+
+    (job,) = (job for job in sim.jobs.values() if job.status.skipped)
+
+    assert explain.reasons(job, sim.now)[-1].endswith("beehive rollout describe north")

@@ -283,7 +283,7 @@ def test_unavailable_prometheus_holds_the_stage_and_a_series_fails_it():
     sim.run(86400)
     assert (sim.status.reason, sim.stage_phases()[0]) == ("CheckUnavailable", "Soaking")
     assert "check errors has no result: connection refused" in sim.status.waiting
-    sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
+    sim.prometheus = lambda _: sim.alert_on(NEW)
     sim.run()
     assert (sim.status.phase, sim.status.failure.message) == ("Failed", "check errors returned errors{}")
 
@@ -318,7 +318,7 @@ def test_rollback_returns_each_node_to_its_own_version_last_first():
     sim = fleet(6)
     sim.add_node("older", "v1.21.0")
     before = sim.versions()
-    sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
+    sim.prometheus = lambda _: sim.alert_on(NEW)
     with job_size(2):
         sim.apply(onFailure="RollBack", stages=[CANARY, {**REST, "checks": CHECKED["checks"]}])
         sim.run()

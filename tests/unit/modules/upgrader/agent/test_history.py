@@ -1,9 +1,11 @@
 """What a host counts for a target, and what becomes its past."""
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.api.installation import Installation
-from beehive.api.proof import DAY, HOUR, describe_excess
+from beehive.api.inventory import Counts
+from beehive.api.proof import DAY, HOUR, describe_excess, find_excess
 from tests.support.year.machine import Machine
 
 
@@ -173,3 +175,23 @@ def test_damaged_or_older_file_begins_a_new_count(machine, tmp_path, text):
     machine.service.start_agent()
     next(tmp_path.rglob("boot.json")).write_text(text)
     assert (machine.ask().counts.since.seconds, machine.ask().is_new) == (0, True)
+
+
+@pytest.mark.parametrize(("soak", "excess"), [(DAY, 1), (600, 2), (120, 4)])
+def test_burst_lasts_at_most_half_the_soak(machine, soak, excess):
+    upgrade(machine)
+
+    for _ in range(4):
+        lose_link(machine, 15)
+
+    assert find_excess(machine.ask().counts, soak) == {"lost_links": excess}
+
+
+def test_bursts_are_not_compared_with_the_single_events_of_an_older_past(machine):
+    upgrade(machine)
+    for _ in range(12):
+        lose_link(machine, 15)
+
+    counts = replace(machine.ask().counts, past=Counts(seconds=DAY, lost_links=150))
+
+    assert find_excess(counts, HOUR) == {"lost_links": 3}

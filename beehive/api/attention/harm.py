@@ -1,0 +1,64 @@
+"""Warn of a release under which more hosts than are tolerated keep failing, although each of them recovers."""
+
+from msgspec.structs import replace
+
+from beehive.api.attention.model import Objects, Problem, Topic, problem_of
+from beehive.api.inventory import INVENTORY, Health, target_of
+from beehive.api.node import Node, hold_of
+from beehive.api.noderollout import NodeRollout
+from beehive.api.proof import DAY
+from beehive.api.rollout_records import installation_key, installation_on
+from beehive.api.selection import selected
+from beehive.api.tolerance import weigh
+from beehive.api.version import same
+from beehive.api.warnings import listed
+
+
+def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+    """Return one problem for the whole revision. It lists no hosts, so that a further one causes no message."""
+    status = rollout.status
+    if status.failure:
+        return None
+    suspects = {name: node for name, node in objects.nodes.items() if _may_be_harmed(node)}
+    healths = (
+        (name, _find_health(suspects[name], rollout, now)) for name in selected(rollout.spec.job_spec(), suspects)
+    )
+    harmed = {name: health for name, health in healths if health and health.harm}
+    is_single_event = sum(1 + health.harm_repeats for health in harmed.values()) < 2
+    if is_single_event or weigh(rollout.spec.template.failure_tolerate, len(harmed), status.updated).is_within:
+        return None
+    names = sorted(harmed)
+    first = harmed[names[0]]
+    seen = f"one {first.harm} after another" if first.harm_repeats else f"a {first.harm}"
+    cause = f"{listed(names)}: less steady than before the upgrade; {names[0]} has had {seen}"
+    if first.failure:
+        cause += f" ({rollout.spec.template.target or 'the service'} {first.failure})"
+    problem = problem_of(rollout, Topic.HOSTS_UNSTEADY, 0.0, cause, f"beehive node describe {names[0]}")
+    remedy = "if the release is the cause, roll out a corrected one or undo the rollout"
+    return replace(problem, remedy=remedy, occurrence=str(status.revision))
+
+
+def _may_be_harmed(node: Node) -> bool:
+    """Search the inventory's text, because decoding those of a large fleet takes long."""
+    text = (node.metadata.annotations or {}).get(INVENTORY, "")
+    return '"harm":' in text or '"failure":' in text or '"repeating":' in text
+
+
+def _find_health(node: Node, rollout: NodeRollout, now: float) -> Health | None:
+    """Return the last health of a host to which this rollout has given its release, unless the host is held."""
+    name = rollout.spec.template.target
+    target = target_of(node, name)
+    if target is None or target.health is None or hold_of(node) is not None:
+        return None
+    record = installation_on(node, installation_key(node, name)) or target.installation
+    if record is None or record.rollout != rollout.metadata.name or not same(target.version, rollout.status.version):
+        return None
+    return target.health if target.health.harm else _infer_harm(target.health, now)
+
+
+def _infer_harm(health: Health, now: float) -> Health:
+    """Convert the health of an agent up to 0.7.0, which reports only a series and its last failure."""
+    has_failed = bool(health.failure) and not health.failure_kind and not health.failure.startswith("fails probe")
+    if health.repeating == "unclean boot" or (has_failed and health.repeating == "failure"):
+        return replace(health, harm=health.repeating, harm_repeats=True)
+    return replace(health, harm="crash") if has_failed and now < health.failed_at + 7 * DAY else health

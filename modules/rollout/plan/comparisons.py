@@ -1,0 +1,151 @@
+"""Decide whether an upgraded host's failure is the release's fault, and keep the result in the status.
+
+The result must be kept, because the hosts with which a failure was compared get the release later.
+"""
+
+from collections.abc import Sequence
+from heapq import nsmallest
+
+from msgspec.structs import replace
+
+from beehive.api import blame, proof
+from beehive.api.health import ANSWER_INTERVAL
+from beehive.api.inventory import CRASHES, Health, is_connected
+from beehive.api.noderollout import Comparison
+from beehive.api.version import same
+from modules.rollout.plan.classify import IN_PROGRESS, UPDATED, Snapshot
+from modules.rollout.plan.observe import ObservedNode
+
+_MAX_KEPT = 500
+_MAX_OTHERS = 20
+_ANSWER_TIMEOUT = 90
+"""Seconds after which a connected host that has not answered gives nothing to compare with."""
+
+
+def list_unchanged(snapshot: Snapshot) -> list[str]:
+    """Return some connected hosts that lack the release. They are the same ones in each pass, as far as possible."""
+    if snapshot.unchanged is None:
+        groups = (names for state, names in snapshot.index.by_state.items() if state not in (UPDATED, IN_PROGRESS))
+        online = snapshot.observed.online
+        nodes = snapshot.nodes
+        # The agents have yet to reconnect to a new leader, while their Nodes still show them as connected.
+        present = (name for names in groups for name in names if name in online or is_connected(nodes[name].node))
+        version = snapshot.status.version
+        snapshot.unchanged = [
+            name for name in nsmallest(_MAX_OTHERS, present) if not same(nodes[name].version, version)
+        ]
+    return snapshot.unchanged
+
+
+def list_witnesses(snapshot: Snapshot) -> list[str]:
+    """Return those of them that can be asked for their failures. What an abandoned release does excuses nothing."""
+    healths = ((name, snapshot.nodes[name].health) for name in list_unchanged(snapshot))
+    return [name for name, health in healths if health and health.keeps_counts and not snapshot.find_way_back(name)]
+
+
+def update(snapshot: Snapshot) -> dict[str, Comparison]:
+    """Return the comparisons by node, with the failures that the hosts have reported since the last pass."""
+    updated = snapshot.index.by_state[UPDATED]
+    kept = {stored.name: stored for stored in snapshot.status.comparisons or () if stored.name in updated}
+    healths = ((name, snapshot.nodes[name].health) for name in sorted(snapshot.facts.troubled & updated))
+    failed = {name: health for name, health in healths if health and health.failure_kind in blame.FAULTS}
+    kept |= {name: replace(kept[name], asked_at=0) for name in kept.keys() - failed.keys()}
+    if not failed or snapshot.status.failure:
+        return kept
+    judge = _Judge(snapshot, kept, failed)
+    for name, health in failed.items():
+        if name in kept or len(kept) < _MAX_KEPT:
+            kept[name] = judge.compare(kept.get(name) or Comparison(name=name), snapshot.nodes[name], health)
+
+    # The hosts for which the status has no room share the result of most others.
+    typical = sorted(kept.values(), key=lambda entry: (entry.is_blamed, not entry.excuse))[len(kept) // 2]
+    for name in sorted(failed.keys() - kept.keys()):
+        kept[name] = _note_recovery(snapshot, replace(typical, name=name), failed[name])
+    return kept
+
+
+def for_status(snapshot: Snapshot) -> tuple[Comparison, ...] | None:
+    return tuple(snapshot.comparisons.values())[:_MAX_KEPT] or None
+
+
+def find_clean_soak(snapshot: Snapshot, name: str) -> int:
+    """Return the running time that ends a host's doubt: the soak of its stage, or without one the longest."""
+    soaks = {stage.name: stage.soak_seconds for stage in snapshot.rollout.spec.all_stages()}
+    return soaks.get(snapshot.index.nodes[name].stage or "") or snapshot.longest_soak
+
+
+def _note_recovery(snapshot: Snapshot, entry: Comparison, health: Health) -> Comparison:
+    if health.counts is None:
+        return entry
+    if entry.is_blamed:
+        return replace(entry, recovered=proof.missing_recovery(health.counts, snapshot.longest_soak) <= 0)
+    is_clean = health.counts.clean_seconds >= find_clean_soak(snapshot, entry.name)
+    return replace(entry, recovered=is_clean and (entry.recovered or not health.is_broken))
+
+
+class _Judge:
+    """Compares the new failures of one pass."""
+
+    def __init__(self, snapshot: Snapshot, stored: dict[str, Comparison], failed: dict[str, Health]) -> None:
+        self._snapshot = snapshot
+        self._now = snapshot.observed.now
+        self._others = list(filter(None, (snapshot.nodes[name].health for name in list_witnesses(snapshot))))
+        self._crashed_hosts = sum(
+            health.counts.since.crashes > (stored[name].shared.get(CRASHES, 0) if name in stored else 0)
+            for name, health in failed.items()
+            if health.counts
+        )
+
+    def compare(self, entry: Comparison, seen: ObservedNode, health: Health) -> Comparison:
+        if not seen.can_answer:
+            return replace(entry, asked_at=0)
+        asked_at = max(entry.asked_at or int(self._now), int(self._snapshot.observed.since))
+        is_overdue = self._now >= asked_at + _ANSWER_TIMEOUT
+        if health.counts is None:
+            if entry.counted or entry.is_blamed:
+                return entry
+            return replace(entry, asked_at=0 if is_overdue else asked_at, is_blamed=is_overdue)
+        counted = {kind: getattr(health.counts.since, kind) for kind in blame.FAULTS}
+        if counted != entry.counted:
+            # Another host may notice the same outage a little later.
+            began = min([asked_at, *blame.list_times(health, *blame.FAULTS)[-1:]])
+            others = [other for other in self._others if other.counts and other.asked_at >= began + ANSWER_INTERVAL]
+            if len(others) < len(self._others) and not is_overdue:
+                return replace(entry, asked_at=asked_at)
+            entry = replace(self._decide(entry, health, others), counted=counted, recovered=False)
+        return _note_recovery(self._snapshot, replace(entry, asked_at=0), health)
+
+    def _decide(self, entry: Comparison, health: Health, others: Sequence[Health]) -> Comparison:
+        """Blame the release unless each new failure has an excuse. An excuse does not end an earlier blame."""
+        assert health.counts
+        # An agent of 0.7.0 counts no failures by kind, which does not show that it has had none.
+        others = [other for other in others if other.counts and other.counts.since.detailed_seconds]
+        shared = dict(entry.shared)
+        excuses = []
+        for kind in blame.FAULTS:
+            total = getattr(health.counts.since, kind)
+            new = total - entry.counted.get(kind, 0)
+            if new > 0:
+                alike = blame.count_shared(kind, new, health, others)
+                shared[kind] = shared.get(kind, 0) + alike
+                excuses.append(
+                    blame.SHARED if alike == new else self._find_habit(kind, total - shared[kind], health, others)
+                )
+        if not excuses and entry.counted:  # A power cut has lost some counts.
+            return entry
+        is_blamed = not excuses or None in excuses or (entry.is_blamed and not entry.recovered)
+        return replace(entry, shared=shared, is_blamed=is_blamed, excuse=None if is_blamed else excuses[-1])
+
+    def _find_habit(self, kind: str, count: int, health: Health, others: Sequence[Health]) -> str | None:
+        assert health.counts
+        predictions = {
+            blame.BEFORE: blame.predict(kind, health.counts.since.seconds, health.counts.past),
+            blame.SHARED: blame.predict_from_others(kind, health.counts, others),
+        }
+        upgraded = len(self._snapshot.index.by_state[UPDATED])
+        for excuse, predicted in predictions.items():
+            # One crash on each canary is usual for each of them, but not for all together.
+            fits_fleet = kind != CRASHES or blame.is_usual(self._crashed_hosts, predicted * upgraded)
+            if fits_fleet and blame.is_usual(count, predicted):
+                return excuse
+        return None
