@@ -284,6 +284,18 @@ class RemarkCode(StrEnum):
         "not checked that it can start again: ",
         "the service was stopped without a check that it can start again",
     )
+    DEPENDENCIES_REPLACED = (
+        "DependenciesReplaced",
+        _WARNING,
+        "dependencies that differed on this host, and were replaced: ",
+        "dependencies that differed from the published ones were replaced",
+    )
+    DEPENDENCIES_KEPT = (
+        "DependenciesKept",
+        _WARNING,
+        "dependencies that the release lacks, so not upgraded: ",
+        "the release lacks dependencies, so it runs on the old ones",
+    )
 
 
 _BY_VALUE = {code.value: code for code in RemarkCode}

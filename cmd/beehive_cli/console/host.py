@@ -131,7 +131,7 @@ def _current_attempt(attempt: CurrentAttempt) -> str:
     step = f"{'in' if attempt.begun else 'before'} {attempt.step}"
     if attempt.work and attempt.step == UPGRADE:  # The step that does the work has this name in every kind.
         step = "in progress" if attempt.begun else "about to begin"
-    before = f"{attempt.from_version} → " if attempt.from_version else ""
+    before = f"{attempt.from_version} → " if attempt.from_version not in ("", attempt.version) else ""
     change = attempt.work or f"{before}{attempt.version}"
     reason = f"; {attempt.reason}" if attempt.reason else ""
     return f"job {attempt.job}, attempt {attempt.attempt}: {_named(attempt.target)}{change}, {step}{reason}"
@@ -146,7 +146,7 @@ def _last(last: LastAttempt) -> str:
     hours_and_minutes = time_of_day[:5]
     reason = f": {last.reason}" if last.reason else ""
     without_versions = {"ConfigUpdate": "configuration", "Reboot": "reboot"}
-    change = without_versions.get(last.event, f"{last.from_version} → {last.to_version}")
+    change = without_versions.get(last.event, " → ".join(dict.fromkeys((last.from_version, last.to_version))))
     return (
         f"{_named(last.target)}{change}, {last.result}, {date} {hours_and_minutes} UTC, "
         f"{format_duration(last.seconds)}{reason}"

@@ -1,9 +1,9 @@
 upgrader:
   targets:
     datasette:
+      directory: /opt/datasette
       executable: /opt/datasette/bin/datasette
       format: any
-      companions: [/opt/datasette/lib/python3.11/site-packages]
       database: /var/lib/datasette
       allow: [registry.example/datasette]
       probes:

@@ -1,9 +1,9 @@
 upgrader:
   targets:
     radicale:
+      directory: /opt/radicale
       executable: /opt/radicale/bin/radicale
       format: any
-      companions: [/opt/radicale/lib/python3.11/site-packages]
       config: /etc/radicale/config
       database: /var/lib/radicale
       allow: [registry.example/radicale]

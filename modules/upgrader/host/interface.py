@@ -1,5 +1,6 @@
 """What the installer, the doctor and `beehive image` may use of a host, so that they see it as the agent does."""
 
+from modules.upgrader.host.application import libraries, recipes
 from modules.upgrader.host.application.release_list import PROJECT_FILES
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.files import Files, read_json
@@ -34,9 +35,11 @@ __all__ = [
     "edgecore_start",
     "guess_arguments",
     "is_agent_tree",
+    "libraries",
     "own_drop_ins",
     "read_json",
     "read_status",
+    "recipes",
     "restorable",
     "selinux",
     "shared_paths_of",

@@ -96,6 +96,8 @@ class Layout:
             Path(RELEASE, self.executable.relative_to(self.directory)) if self.directory else Path(self.program)
         )
         self.config = self._optional(config.target.config)
+        # The settings below `link`. They are saved and restored with its directory, and move on with each upgrade.
+        self.linked_settings = self._below_link(config.target.config, *self.config_patterns)
         self.database = self._optional(config.target.database)
         # The agent's control socket, if the target is Beehive itself.
         self.control = self._optional(config.target.control)
@@ -119,6 +121,10 @@ class Layout:
     def takes_revisions(self) -> bool:
         """Whether a job for the installed version may install a newer revision of the target's packages."""
         return self.is_own and bool(self.packages)
+
+    def _below_link(self, *paths: str) -> tuple[str, ...]:
+        below = (path for path in map(self.below, paths) if self.link in path.parents)
+        return () if self.tool_link else tuple(map(self.origin, below))
 
     def _optional(self, path: str) -> Path | None:
         return self.below(path) if path else None

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.reasons import ReasonCode
 from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import is_newer
+from beehive.api.version import is_newer, same
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader.attempt.confirmation import decide
@@ -27,12 +27,13 @@ from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import rollback_command
 from modules.upgrader.config import Config
 from modules.upgrader.host.backups import restorable
-from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup, read_manifest
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.lock import Lock
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
+from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import finish_interrupted, run_request
 from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
@@ -275,6 +276,8 @@ def _ask_for_confirmation(host: Host, version: str) -> bool:
     installed = host.current_or_none().version
     older = " (a downgrade)" if installed and is_newer(installed, version) else ""
     change = f"{installed or 'unknown version'} → {version}{older}"
+    if host.layout.takes_revisions and same(installed, version):
+        change = f"a newer revision of {version}, if there is one"
     print(f"{host.service.name} on this host: {change}. The service will be restarted.")
     print("Are you sure you want to proceed? [y/N]: ", end="", flush=True)
     return sys.stdin.readline().strip() in ("y", "Y")
@@ -319,17 +322,17 @@ def _print_notes(host: Host, record: Record) -> None:
         if remark.code in (*ON_PROCESSES, RemarkCode.IGNORED_PROBES):
             print(f"Warning: {remark}.", file=sys.stderr)
         elif remark.code not in ON_SETTINGS:
-            print(f"Note: {remark}.")
+            print(f"{'Warning' if remark.warns else 'Note'}: {remark}.")
 
 
 def _print_result(result: AttemptResult, host: Host, record: Record | None, more: str = "") -> int:
     """Print the result, and return the exit code. A rollback without a reason is a requested one that succeeded."""
     name = host.service.name
     if result.step == "Upgrade":
-        print(f"{name} is upgraded: {result.from_version} → {result.to_version}.")
+        print(f"{name} is upgraded: {_describe_change(result, host, record)}.")
         return EXIT_OK
     if result.ok and not result.reason:
-        print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
+        print(f"{name} is rolled back: {_describe_change(result, host, record)}.{more}")
         return EXIT_OK
     if result.ok and result.code != ReasonCode.HOOK_FAILED and not (record and record.ended_unchanged):
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
@@ -338,6 +341,18 @@ def _print_result(result: AttemptResult, host: Host, record: Record | None, more
     if result.log and installer_of(host.layout).prints_log:
         print(*result.log, sep="\n", file=sys.stderr)
     return EXIT_FAILED
+
+
+def _describe_change(result: AttemptResult, host: Host, record: Record | None) -> str:
+    """Name the versions before and after an attempt, or those of a package if only its revision has changed."""
+    layout = host.layout
+    if record and layout.packages and same(result.from_version, result.to_version):
+        replaced = read_manifest(layout.replaced if record.kept else layout.backup(result.from_version))
+        before = replaced.builds if replaced else {}
+        for name, build in installed_builds(layout.packages).items():
+            if before.get(name, build) != build:
+                return f"{before[name]} → {build}"
+    return f"{result.from_version} → {result.to_version}"
 
 
 def _post_run(arguments: argparse.Namespace) -> int:

@@ -260,7 +260,8 @@ class Backups(Part):
         self._writer = None
 
     def _drop_draft(self) -> None:
-        self.files.remove_tree(self.layout.draft)
+        with contextlib.suppress(OSError):  # The next backup retries the removal.
+            self.files.remove_tree(self.layout.draft)
 
     def restore(self, *, with_program: bool) -> None:
         """Restore the backup.

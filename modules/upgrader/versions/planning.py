@@ -28,6 +28,8 @@ from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import attempt_key, keadm_command
+from modules.upgrader.host.system.package_database import installed_builds
+from modules.upgrader.versions.provenance import is_revised
 from modules.upgrader.versions.restore import fall_back, first_backup
 from modules.upgrader.versions.section import VersionSection
 
@@ -239,12 +241,20 @@ def latest_backup(host: Host) -> str | None:
 def last_backup(host: Host, installed: str) -> str:
     """Return the newest intact backup's version other than `installed`, preferring those that were seen healthy.
 
-    Raises RejectedError if there is none.
+    After an update of only the packages' revision, it is `installed` itself. Raises RejectedError if there is none.
     """
+    if is_revised(all_records(host.layout).values(), installed) and has_other_revision(host, installed):
+        return installed
     others = [backup.version for backup in _backups(host, replaced=False) if backup.version != installed]
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
     return _preferred_backup(host, others)
+
+
+def has_other_revision(host: Host, version: str) -> bool:
+    """Return whether the backup of a version has other revisions of the target's packages than the installed ones."""
+    backup = read_manifest(host.layout.backup(version))
+    return bool(backup and backup.builds and backup.builds != installed_builds(host.layout.packages))
 
 
 def _preferred_backup(host: Host, oldest_first: list[str]) -> str:

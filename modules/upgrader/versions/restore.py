@@ -90,7 +90,8 @@ class Restore(Part):
         if with_program:
             self._restore_program()
         if backup.file("tool"):
-            sweep_keadm(self.host)
+            with contextlib.suppress(OSError):  # A leftover does no harm.
+                sweep_keadm(self.host)
         roles = self._roles()
         # A program that is a directory is restored only by `_restore_program`, which switches its symlink.
         if self.layout.link or not with_program:
@@ -210,7 +211,7 @@ class Restore(Part):
         top = tree.disk.real(self.layout.origin(self.layout.link))
         if top != tree.top:
             aside = self._aside()
-            for path in (*linked.overwritten, *linked.doubtful):
+            for path in (*linked.overwritten, *linked.doubtful, *linked.rewound):
                 with self.files.pinned(Path(tree.at(path))) as place:
                     aside.keep(place, f"{tree.top}/{path}", by_copy=True)
             aside.sync()

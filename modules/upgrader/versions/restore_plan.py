@@ -230,7 +230,7 @@ class RestorePlanner:
         unsaved = []
         for setting, named in covered.chosen_paths(self._host.config.target):
             is_kept = self._occasion is Occasion.REQUEST_KEEPING_DATA and setting not in _OF_RELEASE
-            if is_kept or named in patterns or named in saved:
+            if is_kept or named in patterns or named in saved or str(Path(named)) in self._host.layout.linked_settings:
                 continue
             paths = disk.matches(named) if setting == covered.FILES else [named]
             real_paths = [disk.real(path) for path in paths]

@@ -19,7 +19,7 @@ from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.host.backups import restorable
-from modules.upgrader.host.backups.backup import load_backup, read_manifest
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import (
     KEADM,
@@ -32,7 +32,6 @@ from modules.upgrader.host.health.checks import (
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start, kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
-from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.redaction import sanitised
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
@@ -190,8 +189,7 @@ def _changes_revision(installer: Installer, step: Step) -> bool:
     if not _may_change_revision(step):
         return False
     if spec.from_backup:
-        backup = read_manifest(host.layout.backup(step.version))
-        differs = bool(backup and backup.builds and backup.builds != installed_builds(host.layout.packages))
+        differs = planning.has_other_revision(host, step.version)
         if not differs and is_revised(all_records(host.layout).values(), step.version):
             raise RejectedError(
                 f"The host runs {step.version}, and has no backup of an earlier revision, since each attempt replaces "

@@ -13,6 +13,7 @@ from modules.upgrader.host.backups import covered
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import Listing, entries_of
+from modules.upgrader.versions.unrecorded_trees import outgoing_record, returning_record
 
 
 class Outgoing(NamedTuple):
@@ -50,6 +51,9 @@ class TreePlans:
             # A companion's directory that has gone as a whole returns as a whole.
             if not (tree.only and tree.only in saved.entries and saved.entries[tree.only].is_directory):
                 of_tree = records.of_tree(record, tree)
+                if saved.record is None and (returning := returning_record(tree, saved)):
+                    saved.record = returning
+                    of_tree = of_tree or outgoing_record(tree, saved, outgoing.version)
                 self.plans.append(TreeRollback(tree, saved, of_tree, outgoing.edits, keeps_data=outgoing.keeps_data))
         self.linked = next((plan for plan in self.plans if plan.tree.is_linked), None)
 

@@ -395,3 +395,16 @@ def test_broken_bystander_is_tolerated_and_a_requested_rollback_keeps_later_chan
     done = results(host)["Upgrade"]
     assert (done.status, "not as before: libbroker (1.22.0-1 installed install" in done.reason) == ("True", True), done
     assert host.shell(f"cat {CONFIG}; apt-mark showhold").split() == ["later", "broker"]
+
+
+@DEB
+@pytest.mark.exhaustive
+def test_revision_is_named_and_undone_without_a_version(host):
+    host.revision = 2
+    host.publish(OLD)
+    host.index()
+    first, second = (f"{OLD[1:]}-{revision}" for revision in (1, 2))
+
+    assert f"upgraded: {first} → {second}." in host.upgrade(OLD)[1]
+    assert f"rolled back: {second} → {first}." in host.keadm("rollback", "edge")[1]
+    assert host.versions() == [first] * 2

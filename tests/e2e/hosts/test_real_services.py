@@ -8,10 +8,12 @@ import subprocess
 
 import pytest
 
+from beehive.api.remarks.status import remarks_of
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.real_applications import APPLICATIONS
+from tests.support.hosts.real_recipes import RECIPES
 from tests.support.hosts.real_services import BROKEN_VERSION, HTTP, SERVICES
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.servers.shipped import edge_file
@@ -44,7 +46,7 @@ def host(forge, cluster, service):
         for path, text in {**service.files, **own, "/etc/hosts": "127.0.0.1 localhost edge\n"}.items():
             put(machine.path(path), text)
         put(machine.path("/usr/bin/http"), HTTP).chmod(0o755)
-        service.lay(service.versions[0], machine.path("/root/release"))
+        service.lay_installed(machine.path("/root/release"))
         for port in (10000, 10002):
             made.network.forward(f"{ADDRESS}:{port}")
         machine.boot()
@@ -78,7 +80,7 @@ def publish(host, service, version, directory, *, is_installed=False):
     "service",
     [
         pytest.param(service, id=service.name, marks=() if service.name in ALWAYS else pytest.mark.exhaustive)
-        for service in (*SERVICES, *APPLICATIONS)
+        for service in (*SERVICES, *APPLICATIONS, *RECIPES)
     ],
 )
 def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_path, pytestconfig):
@@ -100,6 +102,9 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
         assert result in (entry.phase, entry.reason_code), f"{entry}\n{host.explain()}"
         eventually(service.version, version)
         eventually(service.read, "hello")
+        if service.warnings is not None and title != "bad":
+            warnings = tuple(remark.code for remark in remarks_of(entry) if remark.warns)
+            assert warnings == (service.warnings if title == "good" else ()), entry
 
     eventually(service.store)
     eventually(service.read, "hello")
@@ -107,6 +112,10 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
     target = host.machine.path(f"/etc/beehive/edge.yaml.d/target-{name}.yml")
     if service.by_hand:
         target.write_text(f"{target.read_text()}      {service.by_hand} # added by hand\n")
+    if service.excluded:
+        further = f", {', '.join(service.excluded)}] # extended by hand"
+        target.write_text(re.sub(r"(exclude: .*)\]", rf"\1{further}", target.read_text()))
+    if service.by_hand or service.excluded:
         host.type(f"systemctl restart {AGENT}")
     example = TOP / f"configs/examples/targets/{name}.yaml"
     if pytestconfig.getoption("--rewrite"):

@@ -282,3 +282,31 @@ def test_copy_of_a_release_leaves_room_on_a_small_volume(tmp_path, mount, megaby
     shop = Shop(tmp_path)
     result = run_attempt(shop, shop.stage_release(SECOND, {"lib/large": "x" * int(megabytes * MB)}))
     assert (shop.memory.starts[-1] == SECOND, "free on /opt/shop" in result.reason) == (fits, not fits)
+
+
+@pytest.mark.parametrize("manner", ["good", "crash"])
+def test_application_in_the_lower_layer_of_an_overlay(tmp_path, manner):
+    old = {"lib/deep/app.js": "1", "dropped/a.js": "1"}
+    new = {"lib/deep/app.js": "2"}
+    own = {"lib/plugins/mine/a.js": "own", "settings.json": "mine", "var/db/1": "orders"}
+    Shop(tmp_path / "lower").lay(old | own)
+    (tmp_path / "lower/opt/shop/lib/plugins").chmod(0o750)
+    for name in ("upper", "work", "host/opt"):
+        (tmp_path / name).mkdir(parents=True)
+    layers = f"lowerdir={tmp_path}/lower/opt,upperdir={tmp_path}/upper,workdir={tmp_path}/work,redirect_dir=off"
+    run("mount", "-t", "overlay", "-o", layers, "none", tmp_path / "host/opt")
+    try:
+        shop = Shop(tmp_path / "host")
+        shop.publish(FIRST, old)
+
+        result = run_attempt(shop, shop.stage_release(SECOND, new, manner))
+        assert SECOND in shop.memory.starts, result.reason
+        if manner == "good":
+            assert shop.contents() == new | own
+            result = shop.roll_back()
+
+        assert result.ok, result.reason
+        assert shop.contents() == old | own
+        assert (shop.top / "lib/plugins").stat().st_mode & 0o777 == 0o750
+    finally:
+        run("umount", tmp_path / "host/opt")

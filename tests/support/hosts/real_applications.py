@@ -13,7 +13,13 @@ import tempfile
 from pathlib import Path
 
 from tests.support.hosts import python
-from tests.support.hosts.real_services import BROKEN, BROKEN_VERSION, PythonApplication, RealService
+from tests.support.hosts.real_services import (
+    BROKEN,
+    BROKEN_VERSION,
+    PythonApplication,
+    RealService,
+    use_python_of_hosts,
+)
 from tests.support.hosts.root import SUITE
 from tests.support.servers import conda, shipped
 from tests.support.servers.build import NATS, Published, build
@@ -77,10 +83,7 @@ class FlaskApplication(RealService):
         subprocess.run([python.installation() / "bin/python3", "-m", "venv", "--without-pip", environment], check=True)
         pip = (sys.executable, "-m", "pip", "--python", environment / "bin/python", "install", "-q", "--no-index")
         subprocess.run([*pip, "-f", self.prefix(""), "-r", directory / "requirements.txt"], check=True)
-        (environment / "bin/python3").unlink()
-        (environment / "bin/python3").symlink_to(f"{python.PREFIX}/bin/python3")
-        settings = environment / "pyvenv.cfg"
-        settings.write_text(settings.read_text().replace(str(python.installation()), python.PREFIX))
+        use_python_of_hosts(environment)
 
     def spoil(self, program):
         migration = f"import os\nos.remove('{self.data}/shop.sqlite')\n"
@@ -217,11 +220,13 @@ def cli():
     os.remove("{self.data}/notes.db")
     return "the migration has failed"
 """
-        put(program.parents[1] / "site-packages/datasette/cli.py", code)
+        self._break(program, "cli.py", code)
 
 
 class Artemis(RealService):
     """The makers' archive. The later version has Jetty 12, whose jars have other names than those of Jetty 10."""
+
+    ARTIFACT = "org.apache.activemq:apache-artemis:{}:tar.gz:bin"
 
     def runtime(self):
         specs = ["openjdk=17", "maven=3.9"]
@@ -232,12 +237,12 @@ class Artemis(RealService):
 
     def prefix(self, version):
         def download(directory):
-            artifact = f"-Dartifact=org.apache.activemq:apache-artemis:{version}:tar.gz:bin"
+            artifact = f"-Dartifact={self.ARTIFACT.format(version)}"
             maven = (shutil.which("mvn") or self.runtime() / "bin/mvn", "--quiet", "--batch-mode", "dependency:copy")
             java = {} if shutil.which("java") else {"JAVA_HOME": str(self.runtime() / "lib/jvm")}
             subprocess.run([*maven, artifact, f"-DoutputDirectory={directory}"], check=True, env=os.environ | java)
 
-        return shipped.cached(f"artemis-{version}", download)
+        return shipped.cached(f"{self.name}-{version}", download)
 
     def lay(self, version, directory):
         directory.mkdir(parents=True)
@@ -455,8 +460,7 @@ APPLICATIONS = (
         unit="User=datasette\nWorkingDirectory=/var/lib/datasette\n"
         "ExecStart=/opt/datasette/bin/datasette serve notes.db --port 8001",
         files={"/root/notes.py": _NOTES},
-        install=f"{python.PREFIX}/bin/python3 -m venv --without-pip /opt/datasette; cp -r release/bin /opt/datasette; "
-        "cp -r release/site-packages/* /opt/runtime/plugin/* /opt/datasette/lib/python*/site-packages; "
+        install="mv release /opt/datasette; cp -r /opt/runtime/plugin/* /opt/datasette/lib/python*/site-packages; "
         f"mkdir /var/lib/datasette; cd /var/lib/datasette; {python.PREFIX}/bin/python3 /root/notes.py; "
         "chown -R datasette .",
         data="/var/lib/datasette",

@@ -21,6 +21,7 @@ from tests.support.upgrader.broker import put
 
 BROKEN_VERSION = "99.0.0"
 BROKEN = Program("broken-release", BROKEN_VERSION, "broken-release", ".")
+LIBRARY = f"lib/python{PYTHON}/site-packages"
 HTTP = f"""#!{python.PREFIX}/bin/python3
 import base64, os, sys, urllib.request
 method, url, body = (*sys.argv[1:], "")[:3]
@@ -49,6 +50,10 @@ class RealService:
     install: str = "install release/* /usr/local/bin"
     by_hand: str = ""
     """The lines that are added to the proposed target."""
+    excluded: tuple[str, ...] = ()
+    """The paths that are added to its `exclude`."""
+    warnings: tuple[str, ...] | None = None
+    """The codes of all warnings of the good upgrade, if they are judged. Its undo must then have none."""
     data: str = ""
     store: str = "true"
     read: str
@@ -78,6 +83,10 @@ class RealService:
         for name in self.programs:
             shutil.copy(self.prefix(version) / name, directory)
         return directory / Path(self.programs[0]).name
+
+    def lay_installed(self, directory: Path) -> None:
+        """Write what the host installs the old version from."""
+        self.lay(self.versions[0], directory)
 
     def spoil(self, program: Path) -> None:
         shutil.copy(build(BROKEN), program)
@@ -114,7 +123,7 @@ class JavaArchive(RealService):
 
 
 class PythonApplication(RealService):
-    """A service in a virtual environment. Its release has the launcher and `site-packages`."""
+    """A service in a virtual environment, which is its release."""
 
     NEEDS = "defusedxml==0.7.1 passlib==1.7.4 vobject==0.9.9 python-dateutil==2.9.0.post0 pytz==2025.2 six==1.17.0"
 
@@ -126,7 +135,11 @@ class PythonApplication(RealService):
         )
 
     def lay(self, version, directory):
-        shutil.copytree(self.prefix(version), directory / "site-packages", ignore=shutil.ignore_patterns("bin"))
+        subprocess.run([python.installation() / "bin/python3", "-m", "venv", "--without-pip", directory], check=True)
+        use_python_of_hosts(directory)
+        shutil.copytree(
+            self.prefix(version), directory / LIBRARY, ignore=shutil.ignore_patterns("bin"), dirs_exist_ok=True
+        )
         launcher = (self.prefix(version) / self.programs[0]).read_text().partition("\n")[2]
         put(directory / self.programs[0], f"#!/opt/{self.name}/bin/python\n{launcher}").chmod(0o755)
         return directory / self.programs[0]
@@ -139,7 +152,21 @@ def run():
     shutil.rmtree("{self.data}/collection-root")
     return "the migration has failed"
 """
-        put(program.parents[1] / "site-packages" / self.name / "__main__.py", code)
+        self._break(program, "__main__.py", code)
+
+    def _break(self, program, module, code):
+        library = program.parents[1] / LIBRARY
+        put(library / self.name / module, code)
+        (metadata,) = library.glob(f"?{self.name[1:]}-*.dist-info")  # Its first letter may be a capital.
+        metadata.rename(library / f"{self.name}-{BROKEN_VERSION}.dist-info")
+
+
+def use_python_of_hosts(environment: Path) -> None:
+    """Make an environment as it would be on a build machine that has its Python where the hosts have it."""
+    (environment / "bin/python3").unlink()
+    (environment / "bin/python3").symlink_to(f"{python.PREFIX}/bin/python3")
+    settings = environment / "pyvenv.cfg"
+    settings.write_text(settings.read_text().replace(str(python.installation()), python.PREFIX))
 
 
 def _running(unit: str) -> str:
@@ -253,9 +280,7 @@ SERVICES = (
         unit="User=radicale\nExecStart=/opt/radicale/bin/radicale\nUMask=0027\nProtectSystem=strict\nProtectHome=true\n"
         "ReadWritePaths=/var/lib/radicale/collections\nRestart=on-failure",
         files={"/etc/radicale/config": "[auth]\ntype = none\n"},
-        install=f"{python.PREFIX}/bin/python3 -m venv --without-pip /opt/radicale; cp -r release/bin /opt/radicale; "
-        f"cp -r release/site-packages /opt/radicale/lib/python{PYTHON}; "
-        "install -d -o radicale /var/lib/radicale/collections",
+        install="mv release /opt/radicale; install -d -o radicale /var/lib/radicale/collections",
         data="/var/lib/radicale/collections",
         store=f"http PUT http://127.0.0.1:5232/me/book \"$(printf '{_CARD}')\"",
         read="http GET http://127.0.0.1:5232/me/book",

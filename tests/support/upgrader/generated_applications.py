@@ -136,6 +136,9 @@ class Case:
         shared_files._COMMON_DIRECTORIES |= {str(path) for path in (self.root / "opt/shop").parents}
         report = Report()
         entry = proposal.propose(service, report)
+        if self.shape == "companions":  # Releases up to 0.7.0 have proposed and saved this form.
+            entry = replace(entry, directory=None, companions=(str(self.top),))
+            service = replace(service, written=())
         called = (line.partition(" is configuration: ") for line in report.statements)
         self.configuration = [os.path.relpath(path, self.top) for path, found, _ in called if found]
         flags = argparse.Namespace(data=self.chance(0.7), yes=True)

@@ -127,7 +127,9 @@ def _write(path: Path, mode: int, content: IO[bytes]) -> None:
         head = content.read(4)
         file.write(head)
         shutil.copyfileobj(content, file)
-    is_program = mode & 0o111 or head.startswith((b"\x7fELF", b"#!"))
+    # Many modules begin like scripts. npm and pip have set the modes with which the hosts have them.
+    has_right_mode = mode and not {"node_modules", "site-packages"}.isdisjoint(path.parts)
+    is_program = mode & 0o111 or (head.startswith((b"\x7fELF", b"#!")) and not has_right_mode)
     path.chmod(_mode_for(mode or 0o644, is_program=bool(is_program)))  # A zip may have no modes.
 
 

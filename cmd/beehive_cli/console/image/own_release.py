@@ -19,13 +19,20 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from beehive.api.target_names import valid_name
-from beehive.api.version import same
+from beehive.api.version import is_any_version, normalised, same
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.image.archives import files_in, links_of_environments
 from modules.clients.images.elf import HEADER_SIZE, architecture_in, host_architecture
 from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
-from modules.upgrader.host.interface import PROJECT_FILES, USUAL_ARGUMENTS, guess_arguments, version_of
+from modules.upgrader.host.interface import (
+    PROJECT_FILES,
+    USUAL_ARGUMENTS,
+    guess_arguments,
+    libraries,
+    recipes,
+    version_of,
+)
 
 TIMEOUT = 30.0
 _INTERPRETED = (".jar", ".war", ".pyz", ".py", ".sh", ".js", ".mjs", ".rb", ".pl", ".php", ".dll")
@@ -42,6 +49,8 @@ class Release(Struct, frozen=True, kw_only=True):
     """A temporary directory that lasts until the image is stored."""
     is_unversioned: bool = False
     """Whether the files do not show their version, which is then not checked."""
+    archive: Path | None = None
+    """The file from which they were unpacked, if any."""
 
     def check_architecture(self, file: Path) -> None:
         """Raise RejectedError if the file is a binary for another architecture."""
@@ -100,6 +109,9 @@ def runs_here(file: Path) -> bool:
 def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
     """Place single files. One file is the program, whatever its name. Several keep their names."""
     programs = _programs_among(files)
+    if not programs and files[0].suffix == ".whl":
+        advice = _advice(recipes.with_pip(str(files[0])))
+        raise RejectedError(f"{files[0]} is a wheel, which has neither its launcher nor its dependencies. {advice}")
     if not programs:
         raise RejectedError(
             f"{files[0]} is neither a Linux program nor a script. If it is an archive, unpack it first."
@@ -134,7 +146,11 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     for file in programs:
         release.check_architecture(file)
     main = _main_of(programs, release.target)
-    _check_main(main, _own_files(top, files) if is_project else files, release)
+    packages = libraries.find_packages(top, _libraries_in(top))
+    _warn_of_lacking(packages, release)
+    _check_main(
+        main, _own_files(top, files) if is_project else files, release, _application_among(top, packages, release)
+    )
     if not is_project:
         _advise_companions([file for file in programs if file != main], release)
     is_tree = is_project or any(file.parent != top for file in files)
@@ -143,6 +159,49 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     if main:  # The program can then have another name on the hosts, as when the makers put the architecture into it.
         placed[f"{PROGRAMS_IN_IMAGE}/{release.target}"] = main
     return placed
+
+
+def _libraries_in(top: Path) -> list[str]:
+    return [str(path.relative_to(top)) for path in top.rglob(libraries.OF_PIP)]
+
+
+def _warn_of_lacking(packages: Sequence[libraries.Package], release: Release) -> None:
+    """Warn if a package needs one that is not in the release. A host would run it on the old one, or not at all."""
+    lacking = libraries.lacking(packages)
+    if not lacking:
+        return
+    package, _ = lacking[0]
+    if package.is_of_pip:
+        recipe = recipes.with_pip(f"{package.name}=={package.version}")
+    elif release.archive and package.name and not package.path:
+        recipe = recipes.with_npm(str(release.archive.absolute()), package.name)
+    else:
+        recipe = recipes.Recipe("cd DIRECTORY && npm install --omit=dev", "DIRECTORY")
+    names = some(sorted({name for _, name in lacking}))
+    release.say(
+        f"Warning: The release lacks its dependencies {names}, and hosts do not download any. "
+        + _advice(recipe._replace(release=f"--replace {recipe.release}"))
+    )
+
+
+def _advice(recipe: recipes.Recipe) -> str:
+    return (
+        f"To make a release of it, run `{recipe.commands}` on a machine like the hosts. "
+        f"Then repeat this command with `{recipe.release}` in its place."
+    )
+
+
+def _application_among(top: Path, packages: Sequence[libraries.Package], release: Release) -> libraries.Package | None:
+    """Return pip's package that has the release's version, unless it is only a dependency of another.
+
+    Raises RejectedError if the release is an environment whose package with the target's name has another version.
+    """
+    for package in packages:
+        if package.name == release.target and (top / "pyvenv.cfg").is_file() and is_any_version(package.version):
+            release.check_reported(top / package.path, "" if release.is_unversioned else normalised(package.version))
+    needed = {name for package in packages for name in package.needs} - {release.target}
+    candidates = (package for package in packages if package.is_of_pip and package.name not in needed)
+    return next((package for package in candidates if same(package.version, release.version)), None)
 
 
 def _say_what_installs(has_environment: bool, is_tree: bool, release: Release) -> None:
@@ -179,11 +238,13 @@ def _main_of(programs: Sequence[Path], target: str) -> Path | None:
     return programs[0] if len(programs) == 1 else None
 
 
-def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> None:
+def _check_main(
+    main: Path | None, files: Sequence[Path], release: Release, package: libraries.Package | None = None
+) -> None:
     """Check that the release has the stated version, and say which settings its target needs.
 
-    The `main` program is asked for its version. If it gives none, one of the `files` must contain the version as text.
-    Raises RejectedError otherwise, unless the release is unversioned.
+    The `main` program is asked for its version. If it gives none, there must be a `package` with that version, or
+    one of the `files` must contain it as text. Raises RejectedError otherwise, unless the release is unversioned.
     """
     needs = ["`format: any`"] if main and not architecture_in(header_of(main)) else []
     if release.is_unversioned:
@@ -195,6 +256,8 @@ def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> N
             release.check_reported(main, answer.version)
             if answer.arguments != USUAL_ARGUMENTS[0]:
                 needs.append(f"`versionArgs: [{answer.arguments[0]}]`")
+        elif package:
+            release.say(f"The release has the package {package.name} {package.version}.")
         elif any(map(release.is_named_in, files)):
             release.say(f"The release contains the text {release.version}, which is all that was checked: {why}.")
         else:

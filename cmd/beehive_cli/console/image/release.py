@@ -6,6 +6,8 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
+from msgspec.structs import replace
+
 from beehive.api.version import all_numbers
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.image import archives, own_release
@@ -33,6 +35,7 @@ def place(files: Sequence[Path], release: Release) -> dict[str, Path]:
         return {f"{presets.PACKAGES_IN_IMAGE}/{file.name}": file for file in packages}
     top = _directory_of(files, release)
     if release.target not in presets.PRESETS:
+        release = replace(release, archive=next(filter(archives.is_archive, files), None))
         return own_release.place_directory(top, release) if top else own_release.place_files(files, release)
     placed = _place_programs(files, top, release.target)
     for file in placed.values():

@@ -54,11 +54,12 @@ def _versions(job: NodeUpgradeJob) -> str:
         return change_of(job)
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
     before = f"{len(olds)} versions" if len(olds) > 1 else next(iter(olds), "")
+    origin = "" if before == job.spec.version else f"{before} →"  # At most a package's revision changes then.
     if not job.spec.is_rollback:
-        return f"{before} → {job.spec.version}".strip()
+        return f"{origin} {job.spec.version}".strip()
     has_several_versions = job.spec.rollback and job.spec.rollback.node_versions
     kind = "rollback" if job.spec.rollback_keeping_data is None else "rollback, keeping the data"
-    return f"{before} → {'previous versions' if has_several_versions else job.spec.version} ({kind})".strip()
+    return f"{origin} {'previous versions' if has_several_versions else job.spec.version} ({kind})".strip()
 
 
 def _phase(job: NodeUpgradeJob, now: float) -> str:

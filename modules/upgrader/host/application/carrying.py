@@ -4,6 +4,7 @@ The first directory is not changed, so this can be repeated after a power cut. T
 in both, so no symlink is followed.
 """
 
+import contextlib
 import os
 import stat
 from collections.abc import Iterable
@@ -133,5 +134,6 @@ class Carrier:
     def note_left(self, digest: str) -> None:
         """Record that the first directory has nothing unique as long as it has this digest, so it may be pruned."""
         note = self._tree.layout.left_tree(self._source.name)
-        self._files.directory(note.parent)
-        self._files.replace(note, digest.encode())
+        with contextlib.suppress(OSError):  # Without the note, the directory only stays.
+            self._files.directory(note.parent)
+            self._files.replace(note, digest.encode())

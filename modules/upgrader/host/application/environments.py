@@ -1,4 +1,4 @@
-"""The files of a Python virtual environment that depend on where and how it was made."""
+"""The files of an installation by pip or npm that depend on where and how it was made."""
 
 import json
 import os
@@ -11,7 +11,15 @@ from modules.clients.file_digests import digest_of, listing_of
 from modules.upgrader.host.application.contents import staged_contents
 from modules.upgrader.host.files import Files
 
-_PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)")
+_PYTHON_SHEBANG = re.compile(
+    rb"#!/[^\s]*/bin/(?P<python>python[0-9.]*)(?=\s)"
+    # pip writes this form if the path is long or has a space.
+    rb"|#!/bin/sh\n'''exec' [^\n]{1,4096}/bin/(?P<by_shell>python[0-9.]*+)[^\n]{1,20}\n' '''"
+)
+_BOOKKEEPING = (
+    *(f".dist-info/{name}" for name in ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json")),
+    ".package-lock.json",
+)
 _MARKER = "pyvenv.cfg"
 
 
@@ -25,8 +33,9 @@ def relocated_launchers(staged: Path, paths: Collection[str], top: Path) -> dict
         for launcher in (staged / programs).iterdir():
             content = read_bytes(launcher, MAX_LARGE_BYTES) if launcher.is_file() and not launcher.is_symlink() else b""
             shebang = _PYTHON_SHEBANG.match(content)
-            if shebang and os.path.lexists(launcher.with_name(shebang["python"].decode())):
-                first_line = b"#!%s/%s" % (os.fsencode(top / programs), shebang["python"])
+            python = shebang["python"] or shebang["by_shell"] if shebang else b""
+            if shebang and os.path.lexists(launcher.with_name(python.decode())):
+                first_line = b"#!%s/%s" % (os.fsencode(top / programs), python)
                 launchers[str(programs / launcher.name)] = first_line + content[shebang.end() :]
     return launchers
 
@@ -49,9 +58,25 @@ def relocate_program(files: Files, staged: Path, program: Path, top: Path) -> bo
 
 
 def is_written_by_installer(path: str, release: Collection[str]) -> bool:
-    """Return whether `venv` or pip writes this file for a release, so that it differs between two installations."""
+    """Return whether `venv`, pip or npm writes this file, so that it differs between two installations."""
     directory, _, name = path.rpartition("/")
     if directory.endswith(".dist-info"):
         return directory in release
     is_launcher = os.path.basename(directory) == "bin" and directory.removesuffix("bin") + _MARKER in release
-    return path in release and (is_launcher or name == _MARKER)
+    return path in release and (is_launcher or name in (_MARKER, "package-lock.json"))
+
+
+def is_bookkeeping(path: str) -> bool:
+    """Return whether this is a note of pip or npm on what it has installed, in which a user has nothing to lose."""
+    return path.endswith(_BOOKKEEPING)
+
+
+def describes_host(path: str, release: Collection[str], top: str) -> bool:
+    """Return whether a file says where an environment is, and the one below `top` has the release's Python."""
+    directory, _, name = path.rpartition("/")
+    if name.lower().startswith("activate") and os.path.basename(directory) == "bin":
+        directory = os.path.dirname(directory)
+    elif name != _MARKER:
+        return False
+    installed = Path(top, directory).glob("lib/*/site-packages")
+    return any(str(library.relative_to(top)) in release for library in installed)

@@ -43,7 +43,7 @@ class TreeRecord(Struct):
     adjusted: dict[str, str] = {}
     """The contents that the target's `afterInstall` hooks have given to files. They do not count as edits."""
     kept: list[str] = []
-    """The paths at which the upgrade has left the user's entry in place of the release's."""
+    """The paths at which the upgrade has left the user's entry, or its absence, in place of the release's."""
     is_found: bool = False
     """Whether an upgrade has merely found these entries where it installed its own. Any may be the user's."""
 
@@ -110,15 +110,14 @@ def installed_digest(layout: Layout) -> str:
 
 
 def commit_next(files: Files, layout: Layout) -> None:
-    """Make the prepared release's record the installed one, unless that has been done."""
-    if (layout.releases / NEXT).exists():
-        files.rename(layout.releases / NEXT, layout.releases / INSTALLED)
-        files.sync(layout.releases)
+    """Make the prepared release's record the installed one."""
+    files.rename(layout.releases / NEXT, layout.releases / INSTALLED)
+    files.sync(layout.releases)
 
 
 def restore(files: Files, layout: Layout, backup: Path) -> None:
     """Make a backup's record the installed one. If it has none, nothing is known about the installed files."""
-    if (backup / IN_BACKUP).exists():
+    if status_of(str(backup / IN_BACKUP)):
         files.directory(layout.releases)
         files.install(backup / IN_BACKUP, layout.releases / INSTALLED)
     elif (layout.releases / INSTALLED).exists():

@@ -22,6 +22,8 @@ ON_TREES = (
     RemarkCode.FOUND_REPLACED,
     RemarkCode.EDITS_REPLACED,
     RemarkCode.NOT_AS_RELEASED,
+    RemarkCode.DEPENDENCIES_REPLACED,
+    RemarkCode.DEPENDENCIES_KEPT,
 )
 """The remarks on a release's files, and on the user's files among them. A rollback replaces those of the upgrade."""
 

@@ -1,11 +1,13 @@
 """Replaces the files of a release in a directory that stays in its place.
 
 While the service runs, `prepare` copies the release into a work directory. Once it has stopped, a list
-of renames is stored in root's own directory, and is then carried out. It is completed after an interruption, so every
-file of the user is in its place again. A rollback then restores the backup as it does for any other paths.
+of renames is stored in root's own directory, and is then carried out. After an error or an interruption, those
+that were made are taken back, so every file of the user is in its place again. A rollback then restores the backup as
+it does for any other paths.
 """
 
 import contextlib
+import errno
 import os
 import stat
 from collections.abc import Iterator
@@ -21,7 +23,7 @@ from modules.upgrader.host.application.permissions import give_all, of_directory
 from modules.upgrader.host.application.survey import Survey
 from modules.upgrader.host.application.trees import WORK, Tree
 from modules.upgrader.host.files import Files, read_json
-from modules.upgrader.host.pathset.disk import ancestors, is_within
+from modules.upgrader.host.pathset.disk import ancestors
 from modules.upgrader.host.pathset.model import escaped, unescaped
 from modules.upgrader.host.program.tree import Account, copy_tree, give_tree
 
@@ -97,10 +99,12 @@ class Replacement:
     # ---- While it is stopped ----------------------------------------------------------------------------------------
 
     def record_renames(self, survey: Survey) -> None:
-        """Record the renames that put the prepared release in place. From now on, they will be made."""
+        """Record the renames that put the prepared release in place."""
         with self._in_work() as work:
             for path in survey.carried:
                 self._make_room(work / "new", path)
+            for path in sorted(survey.withheld):
+                self._leave_out(work / "new", path)
             with_successor = [path for path in survey.replaced if os.path.lexists(work / "new" / path)]
         without_successor = [*sorted(set(survey.replaced) - set(with_successor)), release_list.NAME]
         renames = Renames(
@@ -122,53 +126,66 @@ class Replacement:
             self._files.remove_tree(new / path)
             self._files.sync((new / path).parent)
 
+    def _leave_out(self, new: Path, path: str) -> None:
+        if os.path.lexists(new / path):
+            remove = self._files.remove_tree if _is_real_directory(new, path) else self._files.remove
+            remove(new / path)
+            self._files.sync((new / path).parent)
+
     def pending_renames(self) -> Path | None:
         """Return the file with the renames that have been recorded and not yet completed, if there is one."""
-        if self._journal.exists():
+        if status_of(str(self._journal)):
             return self._journal
         is_taken_over = self._is_resumed and self._is_own(self._work) and (self._work / _RENAMES).exists()
         return self._work / _RENAMES if is_taken_over else None
 
-    def finish_renames(self) -> None:
-        """Make those of the recorded renames that have not been made yet, if there are any."""
-        journal = self.pending_renames()
-        if journal is None:
-            return
-        if os.path.lexists(self._work):
-            with self._in_work() as work:
-                renames = read_json(journal if journal == self._journal else work / _RENAMES, Renames)
-            lists = [list(map(unescaped, paths)) for paths in msgspec.structs.astuple(renames)] if renames else []
-            if not lists or not all(release_list.is_inner_path(path) for paths in lists for path in paths):
-                raise RejectedError(f"{journal} is damaged; take your own files out of {self._work}, and remove that")
-            self._make_renames(*lists)
-        self._files.discard(journal)
+    def _read_renames(self, journal: Path) -> list[list[str]]:
+        """Return the three lists of `Renames`."""
+        with self._in_work() as work:
+            renames = read_json(journal if journal == self._journal else work / _RENAMES, Renames)
+        lists = [list(map(unescaped, paths)) for paths in msgspec.structs.astuple(renames)] if renames else []
+        if not lists or not all(release_list.is_inner_path(path) for paths in lists for path in paths):
+            raise RejectedError(f"{journal} is damaged; take your own files out of {self._work}, and remove that")
+        return lists
 
-    def _make_renames(self, carried: list[str], replaced: list[str], removed: list[str]) -> None:
-        """Carry the user's files into the new entries, and then put each new entry in the place of the old one.
-
-        No progress is recorded. Where each entry is now shows what remains to be done, so this can be repeated after a
-        power cut.
-        """
-        # A new entry that is still in the work directory has not been moved in yet.
-        waiting = {path for path in replaced if os.path.lexists(self.new / path)}
-        carried = [path for path in carried if is_within(path, waiting)]
-        for path in filter(self._is_installed, carried):
-            self._rename(self._top / path, self.new / path)
+    def make_renames(self) -> None:
+        """Carry the user's files into the new entries, and then put each new entry in the place of the old one."""
+        carried, replaced, removed = self._read_renames(self._journal)
+        for path in carried:
+            self._move(self._top / path, self.new / path)
         # The carried files must be durable in the new entries before the old entries are moved out.
         self._sync_parents(self.new, carried)
         self._sync_parents(self._top, carried)
-        for number, path in enumerate(replaced):
-            if path in waiting:  # Otherwise both of its renames were made before an interruption.
-                self._move_out(path, number)
+        for number, path in enumerate((*replaced, *removed)):
+            self._move(self._top / path, self._work / "old" / str(number))
+            if number < len(replaced):
                 self._rename(self.new / path, self._top / path)
-        for number, path in enumerate(removed, start=len(replaced)):
-            self._move_out(path, number)
         self._sync_parents(self._top, [*replaced, *removed])
+        self._files.discard(self._journal)
 
-    def _move_out(self, path: str, number: int) -> None:
-        """Move an entry to `old`. It may be absent, because it was never installed or has been moved already."""
-        if self._is_installed(path):
-            self._rename(self._top / path, self._work / "old" / str(number))
+    def take_back(self, *, is_unused: bool) -> None:
+        """Reverse the renames of an unfinished swap. It raises OSError only if an entry of the user's cannot return.
+
+        No progress is recorded. Where each entry is now shows what remains to be done, so this can be repeated after a
+        power cut. Unless `is_unused`, the service may have written into a new entry, so that is left to the restore.
+        """
+        journal = self.pending_renames()
+        if journal is None:
+            return
+        if status_of(str(self._work)):
+            carried, replaced, removed = self._read_renames(journal)
+            for number, path in enumerate((*replaced, *removed)):
+                old = self._work / "old" / str(number)
+                with contextlib.suppress(OSError):  # The backup has the old release too.
+                    if number < len(replaced) and status_of(str(self.new / path)) is None:
+                        if not (is_unused and status_of(str(old))):
+                            continue
+                        self._move_back(self._top / path, self.new / path)
+                    self._move_back(old, self._top / path)
+            for path in carried:
+                self._move_back(self.new / path, self._top / path)
+        with contextlib.suppress(OSError):  # `clean_up` tries again.
+            self._files.discard(journal)
 
     # ---- Afterwards -------------------------------------------------------------------------------------------------
 
@@ -183,7 +200,10 @@ class Replacement:
 
     def clean_up(self) -> None:
         """Remove the work directory, if Beehive has made it and no file of the user can be in it."""
-        if self._is_own(self._work) and not (self._journal.exists() or (self._work / _RENAMES).exists()):
+        self.take_back(is_unused=False)
+        if journal := self.pending_renames():
+            self._files.discard(journal)
+        if self._is_own(self._work) and status_of(str(self._work / _RENAMES)) is None:
             with self._in_work() as work:
                 self._files.remove_tree(work / "new")
                 self._files.remove_tree(work / "old")
@@ -214,8 +234,41 @@ class Replacement:
                 raise self._foreign()
             yield pinned_child.parent
 
-    def _is_installed(self, path: str) -> bool:
-        return os.path.lexists(self._top / path)
+    def _move(self, source: Path, target: Path) -> None:
+        """Move an entry, if it exists. An overlay cannot rename a directory of its lower layer, but only its files."""
+        if status_of(str(source)) is None:
+            return
+        try:
+            self._rename(source, target)
+        except OSError as error:
+            with self._files.pinned(source) as place:
+                permissions = of_directory(place)
+            if error.errno != errno.EXDEV or permissions is None:
+                raise
+            with self._files.pinned(target) as place:
+                self._files.remove(place)
+                self._files.make_directory(place)
+                self._files.give(place, permissions.access, permissions.attributes, None)
+            self._files.sync(target.parent)
+            for name in sorted(os.listdir(source)):
+                self._move(source / name, target / name)
+            self._files.sync(target)
+            with self._files.pinned(source) as place:
+                self._files.remove_directory(place)
+
+    def _move_back(self, source: Path, target: Path) -> None:
+        """Reverse as much of a `_move` as was made, durably. Nothing is overwritten."""
+        if status_of(str(source)) is None:
+            return
+        if status_of(str(target)) is None:
+            self._rename(source, target)
+            try:
+                self._files.sync(target.parent)
+            except OSError:  # A rename is atomic, so the sync of either directory makes it durable.
+                self._files.sync(source.parent)
+        elif of_directory(source) and of_directory(target):
+            for name in sorted(os.listdir(source)):
+                self._move_back(source / name, target / name)
 
     def _rename(self, source: Path, target: Path) -> None:
         with self._files.pinned(source) as pinned_source, self._files.pinned(target) as pinned_target:

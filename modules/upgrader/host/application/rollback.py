@@ -14,7 +14,9 @@ from pathlib import Path
 from beehive.api.remarks.codes import RemarkCode
 from modules.clients.file_digests import digest_of
 from modules.upgrader.host.application import records, release_list
-from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN
+from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN, content_of
+from modules.upgrader.host.application.dependencies import Dependencies
+from modules.upgrader.host.application.environments import is_bookkeeping
 from modules.upgrader.host.application.permissions import has_other_rights
 from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
@@ -95,6 +97,11 @@ class TreeRollback:
         """The files that are replaced or removed although they were changed on this host."""
         self.doubtful: list[str] = []
         """The files that are replaced or removed although no record says whose they are."""
+        self.rewound: list[str] = []
+        """The settings below `link` that have been changed since the backup, and return with the old directory."""
+        self._dependencies = Dependencies(tree, self._returning.contents, self._outgoing.contents)
+        self._differing: dict[str, str] = {}
+        """The files of dependencies that are not as recorded, each with its package."""
         self._conflicts: list[str] = []
         self._maybe_new_code: list[str] = []
         self._edited: list[str] = []
@@ -128,7 +135,9 @@ class TreeRollback:
             RemarkCode.PERMISSIONS_LOST: self._permissions_lost,
             RemarkCode.ONLY_IN_BACKUP: self.missing,
             RemarkCode.FOUND_REPLACED: self.doubtful,
-            RemarkCode.EDITS_REPLACED: self.overwritten,
+            RemarkCode.EDITS_REPLACED: [path for path in self.overwritten if path not in self._differing],
+            RemarkCode.DEPENDENCIES_REPLACED: list(self._differing.values()),
+            RemarkCode.REWOUND: self.rewound,
         }
 
     def refusal(self) -> str | None:
@@ -154,6 +163,8 @@ class TreeRollback:
                 continue
             if database_of(path) in self._changed:
                 self._restored.add(path)
+            elif tree.full(path) in tree.layout.linked_settings and path in self.saved.entries:
+                self._rewind_settings(path, status)
             elif tree.is_named(path) or f"{tree.top}/{path}" in tree.disk.excluded:
                 self._leave_named(path, is_on_disk=status is not None)
             elif name in (CACHE, TEMPORARY):
@@ -175,6 +186,18 @@ class TreeRollback:
         if differs and stat.S_IFMT(status.st_mode) == stat.S_IFMT(entry.mode):
             self._permissions_lost.append(path)
 
+    def _rewind_settings(self, path: str, status: os.stat_result | None) -> None:
+        tree = self.tree
+        if status is None:
+            return
+        if tree.is_excluded(path) or (self._keeps_data and is_database(tree.at(database_of(path) or path))):
+            self.staying.append(path)
+        elif stat.S_ISDIR(status.st_mode):
+            for name, inner_status in tree.statuses(path).items():
+                self._rewind_settings(f"{path}/{name}", inner_status)
+        elif content_of(tree.at(path), status) != self.saved.content(path):
+            self.rewound.append(path)
+
     def _leave_named(self, path: str, *, is_on_disk: bool) -> None:
         if is_on_disk:
             self.staying.append(path)
@@ -186,7 +209,12 @@ class TreeRollback:
         return path in self._outgoing.contents or path in self._returning.contents
 
     def _may_hold_release(self, directory: str) -> bool:
-        return not (directory and self.knows_outgoing and self.saved.record) or self._is_recorded(directory)
+        if not (directory and self.knows_outgoing and self.saved.record):
+            return True
+        return self._is_recorded(directory) or self._dependencies.replaces_within(directory)
+
+    def _is_of_dependency(self, path: str) -> bool:
+        return self.saved.record is not None and self._dependencies.replaces(path)
 
     def _visit_directory(self, path: str, *, is_on_disk: bool) -> None:
         staying_before = len(self.staying)
@@ -212,7 +240,7 @@ class TreeRollback:
             is_restored = self._is_put_back(path)
             if is_restored and path in self._outgoing.contents:
                 self._put_back.append(path)
-        elif self.knows_outgoing and not self._is_recorded(path):
+        elif self.knows_outgoing and not (self._is_recorded(path) or self._is_of_dependency(path)):
             self._leave_unrecorded(path)
             return
         else:
@@ -224,10 +252,7 @@ class TreeRollback:
                 else:
                     self.staying.append(path)
                 return
-            if self.knows_outgoing:
-                is_restored = self._is_replaced(path, content, has_log=has_log)
-            else:
-                is_restored = self._is_replaced_without_record(path, content)
+            is_restored = self._is_replaced(path, content, has_log=has_log)
         if not is_restored:
             (self.staying if status else self.missing).append(path)
             return
@@ -258,6 +283,20 @@ class TreeRollback:
         return self.tree.is_code(path, str(self.saved.backup / self.saved.entries[path].copy))
 
     def _is_replaced(self, path: str, content: str, *, has_log: bool) -> bool:
+        """Decide on a file that differs from the backup."""
+        if not self.knows_outgoing:
+            return self._is_replaced_without_record(path, content)
+        is_released = self._outgoing.has(path, content)
+        if is_bookkeeping(path):
+            self.expendable.add(path)
+        elif not is_released and self._is_of_dependency(path):
+            self._differing[path] = self._dependencies.owner_of(path)
+            self.overwritten.append(path)
+        else:
+            return self._is_replaced_by_record(path, content, has_log=has_log)
+        return True
+
+    def _is_replaced_by_record(self, path: str, content: str, *, has_log: bool) -> bool:
         """Decide on a file at a path of either release that differs from the backup."""
         tree = self.tree
         returning = self._returning.contents.get(path) if self.saved.record else self.saved.content(path)
@@ -267,7 +306,8 @@ class TreeRollback:
             self._edited.append(path)
             return False
         if self._outgoing.has(path, content) and not has_log:
-            if is_alike and self._edits is not Edits.UNDO:  # The user has taken back an edit that the backup has.
+            # The user has taken back an edit that the backup has. A file that it lacks was put back by the upgrade.
+            if is_alike and self._edits is not Edits.UNDO and path in self.saved.entries:
                 return False
             if self._outgoing.is_found:
                 self.doubtful.append(path)

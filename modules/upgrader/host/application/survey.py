@@ -12,19 +12,21 @@ from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, DIRECTORY, LINK, stamp_of, status_of
-from modules.upgrader.host.application.environments import is_written_by_installer
+from modules.upgrader.host.application.dependencies import Dependencies
+from modules.upgrader.host.application.environments import describes_host, is_bookkeeping, is_written_by_installer
+from modules.upgrader.host.application.libraries import find_packages
 from modules.upgrader.host.application.permissions import Permissions, taken_over
 from modules.upgrader.host.application.records import TreeRecord
 from modules.upgrader.host.application.remarks import subject
 from modules.upgrader.host.application.trees import Tree, trees_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.database import is_database, logs_of
-from modules.upgrader.host.pathset.disk import Disk, is_within
+from modules.upgrader.host.pathset.disk import Disk, ancestors, is_within
 from modules.upgrader.host.program.tree import entries_below
 
 MAX_WATCHED = 256
 """How many files `is_current` looks at while the service is down."""
-_PUBLISH = "publish {installed} from its maker's archive"
+_PUBLISH = "publish {installed} as its maker released it"
 _KEEP = "list it in {setting}.exclude"
 _BOTH_CHANGED = "changed on this host and in the release; put back the file of {installed}, or to keep yours " + _KEEP
 _PROGRAM_EDITED = "the program was changed on this host; put back the file of {installed}"
@@ -55,6 +57,7 @@ class Survey:
         self._old = record if record and not record.is_found else TreeRecord(is_found=True)
         self.new = self._old.share_strings(self.new)
         self._former = former if former and not former.is_found else TreeRecord()
+        self._packages = [] if tree.only else find_packages(self.staged, self.new)
         self.found = self._old
         """The record of the installed version, with each outgoing entry as it is on this host."""
         self.run()
@@ -73,6 +76,14 @@ class Survey:
         """The outgoing files that may hold something of the user's, and of which a copy must be kept."""
         self.edited: list[str] = []
         """The release's files that the user has edited, and that stay."""
+        self.withheld: set[str] = set()
+        """The release's entries that are not installed, because the user has deleted and excluded them."""
+        self._put_back: list[str] = []
+        self._dependencies = Dependencies(self.tree, self.new, self._old.contents, self._packages)
+        self._differing: dict[str, str] = {}
+        """The files of dependencies that are not as recorded, each with its package."""
+        self._of_host: list[str] = []
+        """The files of a virtual environment that stay, because the release's have the paths of another machine."""
         self.directories: dict[str, int] = {}
         """The replaced directories, with their stamps."""
         self.permissions: dict[str, Permissions] = {}
@@ -83,13 +94,14 @@ class Survey:
         self._listed: list[tuple[str, list[str]]] = []
         self._own: list[str] = []
         self._kept_out: list[str] = []
+        self._never_installed: list[str] = []
         self._covering: dict[str, str] = {}
         """The user's entries that keep a release's out, each with the refusal if that concerns code."""
         self._problems = defaultdict[str, list[str]](list)
         self._visit("")
+        self._find_deleted()
         self._find_kept_out()
         self._refuse()
-        self._put_back = [path for path in self.new if path not in self.found.stamps and self._is_deleted(path)]
         # A service is more likely to write any other file than its code.
         outgoing = sorted(self.found.stamps, key=lambda path: path.endswith(CODE_SUFFIXES))
         self._watched = outgoing[:MAX_WATCHED]
@@ -97,20 +109,26 @@ class Survey:
     def findings(self) -> dict[RemarkCode, list[str]]:
         """Return the paths that the result must name, by the code of their remark."""
         is_found = self._old.is_found
+        edited_code = set(filter(self.tree.is_code, self.edited))
+        overwritten = [path for path in self.overwritten if path not in self._differing]
         return {
             RemarkCode.FOUND_KEPT if is_found else RemarkCode.KEPT_IN_DIRECTORY: self._own,
-            RemarkCode.EDITS_KEPT: self.edited,
-            RemarkCode.KEPT_OUT: self._kept_out,
+            RemarkCode.EDITS_KEPT: [path for path in self.edited if path not in edited_code],
+            RemarkCode.KEPT_OUT: [*self._kept_out, *edited_code],
             RemarkCode.PUT_BACK: self._put_back,
             RemarkCode.PERMISSIONS_LOST: self._permissions_lost,
-            RemarkCode.FOUND_REPLACED if is_found else RemarkCode.EDITS_REPLACED: self.overwritten,
+            RemarkCode.FOUND_REPLACED if is_found else RemarkCode.EDITS_REPLACED: overwritten,
+            RemarkCode.DEPENDENCIES_REPLACED: list(self._differing.values()),
+            RemarkCode.DEPENDENCIES_KEPT: self._dependencies.standing_in(),
         }
 
     def next_record(self) -> TreeRecord:
         """Return the tree's record after the upgrade. A file that is kept out still has the old release's entry."""
         contents = dict(self.new)
         contents.update({path: self._old.contents[path] for path in self._kept_out if path in self._old.contents})
-        return TreeRecord(contents, kept=[*self.edited, *self._covering])
+        for path in self._never_installed:  # Otherwise the next upgrade would take it for deleted.
+            del contents[path]
+        return TreeRecord(contents, kept=[*self.edited, *self._covering, *self._of_host])
 
     def shared_directories(self) -> list[str]:
         """Return the installed directories that the release has too, with the top."""
@@ -183,11 +201,15 @@ class Survey:
 
     def _is_replaced(self, path: str, status: os.stat_result, siblings: Mapping[str, os.stat_result]) -> bool:
         """Return whether an installed entry goes, and note what of the user's is within it."""
+        if path not in self.new and self._dependencies.is_left_to_user(path):
+            self._own.append(self._dependencies.owner_of(path))
+            return False
         if not stat.S_ISDIR(status.st_mode):
             return self._is_file_replaced(path, status, siblings)
         if path.rpartition("/")[2] == CACHE:
             return True
-        if not (path in self.new or self._old.has(path, DIRECTORY) or self._former.has(path, DIRECTORY)):
+        is_of_release = path in self.new or self._old.has(path, DIRECTORY) or self._former.has(path, DIRECTORY)
+        if not (is_of_release or self._dependencies.replaces_within(path)):
             return self._keep_own(path, status)
         self.found.contents[path] = DIRECTORY
         self.directories[path] = stamp_of(status)
@@ -206,15 +228,21 @@ class Survey:
     def _is_file_replaced(self, path: str, status: os.stat_result, siblings: Mapping[str, os.stat_result]) -> bool:
         old = self._old
         is_of_release = path in self.new or path in old.contents or is_written_by_installer(path, old.contents)
-        if not is_of_release and path not in self._former.contents:
+        if not (is_of_release or path in self._former.contents or self._dependencies.replaces(path)):
             return self._keep_own(path, status)
         stamp = stamp_of(status)
         content = self._last.read(path, self.tree.at(path), status)
-        is_known = old.has(path, content) or self._former.has(path, content) or content == self.new.get(path)
-        if has_rows_in_log(path, siblings) or not (is_known or self._is_link_of_release(path, content)):
-            if not is_of_release:
+        if has_rows_in_log(path, siblings) or not self._is_known(path, content):
+            if self._dependencies.replaces(path):
+                self._differing[path] = self._dependencies.owner_of(path)
+                self.overwritten.append(path)
+            elif not is_of_release:
                 return self._keep_own(path, status)
-            if not self._may_overwrite(path, content):
+            elif describes_host(path, self.new, self.tree.at()):
+                self._of_host.append(path)
+                self.found.kept.append(path)
+                return False
+            elif not self._may_overwrite(path, content):
                 return False
         if old.contents.get(path) == DIRECTORY:
             for inner in [inner for inner in self.found.contents if inner.startswith(f"{path}/")]:
@@ -239,11 +267,10 @@ class Survey:
         if not is_complete:
             self._permissions_lost.append(path)
 
-    def _is_deleted(self, path: str) -> bool:
-        """Return whether the user has deleted a file of the old release, and nothing keeps its successor out."""
-        if self._old.contents.get(path, DIRECTORY) == DIRECTORY or self._old.has(path, ""):  # A hook may delete it.
-            return False
-        return not (is_within(path, self._covering) or os.path.lexists(self.tree.at(path)))
+    def _is_known(self, path: str, content: str) -> bool:
+        """Return whether a file holds nothing of the user's."""
+        is_released = self._old.has(path, content) or self._former.has(path, content) or content == self.new.get(path)
+        return is_released or is_bookkeeping(path) or self._is_link_of_release(path, content)
 
     def _is_link_of_release(self, path: str, content: str) -> bool:
         """Return whether the entry gives the release's file once symlinks are followed, on the host and in the record.
@@ -310,6 +337,43 @@ class Survey:
     def _is_own_code(self, path: str) -> bool:
         return self.tree.is_code(path) and self.tree.destination(path) is not None
 
+    # ---- What the host lacks ----------------------------------------------------------------------------------------
+
+    def _find_deleted(self) -> None:
+        """Decide on the entries of both releases that are not installed."""
+        dependencies = self._dependencies
+        unseen = {path for path in itertools.chain(self.new, self._old.contents) if path not in self.found.stamps}
+        absent = {path for path in unseen if status_of(self.tree.at(path)) is None}
+        self.withheld = {path for path in absent if path in self.new and self._stays_away(path)}
+        deleted = set()
+        for path in unseen & self._old.contents.keys():
+            if dependencies.is_left_to_user(path) or (path in absent and dependencies.may_be_absent(path)):
+                self.found.contents.pop(path, None)
+            elif path in absent and not self._old.has(path, ""):  # A hook may delete it.
+                deleted.add(path)
+        self.found.kept += sorted({_outermost(path, deleted) for path in deleted})
+        for path in absent & self.new.keys():
+            self._note_absent(path, deleted)
+
+    def _stays_away(self, path: str) -> bool:
+        """Return whether an absent entry is excluded. A pattern or a directory covers only what has been deleted."""
+        tree = self.tree
+        if path in self._old.contents:
+            return any(map(tree.is_excluded, (path, *ancestors(path))))
+        return tree.is_excluded(path) and (self._old.is_found or tree.is_named_itself(path))
+
+    def _note_absent(self, path: str, deleted: set[str]) -> None:
+        if is_within(path, self.withheld):
+            return
+        if is_within(path, self._covering):
+            if path not in self._old.contents and not self.tree.is_linked:
+                self._never_installed.append(path)
+        elif self._old.contents.get(path, DIRECTORY) != DIRECTORY and not is_bookkeeping(path):
+            if path in deleted:
+                self._put_back.append(_outermost(path, deleted))
+            elif self._dependencies.replaces(path) and not self._old.has(path, ""):
+                self._differing[path] = self._dependencies.owner_of(path)
+
     # ---- What the user's entries keep out ---------------------------------------------------------------------------
 
     def _find_kept_out(self) -> None:
@@ -320,7 +384,7 @@ class Survey:
         for path in sorted({path for path in both if f"{path}/".startswith(prefixes)}):
             new = self.new.get(path)
             old = self._old.contents.get(path)
-            if (new or old) == DIRECTORY:
+            if (new or old) == DIRECTORY or is_within(path, self.withheld):
                 continue
             status = status_of(tree.at(path))
             content = self._old.read(path, tree.at(path), status) if status else None
@@ -341,6 +405,11 @@ class Survey:
         for problem, paths in self._problems.items():
             advice = problem.format(installed=self._installed, setting=tree.layout.setting)
             raise RejectedError(f"{subject(tree, paths)}: {advice}")
+
+
+def _outermost(path: str, paths: set[str]) -> str:
+    """Return the highest directory above a path that is among `paths`, or else the path itself."""
+    return min(paths.intersection(ancestors(path)), key=len, default=path)
 
 
 def has_rows_in_log(path: str, siblings: Mapping[str, os.stat_result]) -> bool:

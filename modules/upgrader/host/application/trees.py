@@ -3,7 +3,7 @@
 import glob
 import hashlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -40,7 +40,9 @@ class Tree:
         if self.key and not os.path.isdir(disk.at(self.top)):
             self.top, _, self.only = self.top.rpartition("/")
         self.program = "" if self.key else str(layout.executable.relative_to(named))
-        self._patterns = [pattern.split("/") for pattern in set(self._named_patterns())]
+        single_paths = [glob.escape(layout.origin(path)) for path in (layout.config, layout.database) if path]
+        self._excluded = list(self._within(layout.excluded))
+        self._patterns = [*self._within((*single_paths, *layout.data_patterns)), *self._excluded]
 
     def at(self, path: str = "") -> str:
         """Return the path by which this process reaches an installed entry."""
@@ -103,11 +105,11 @@ class Tree:
         """Return whether the target names this path as its settings or its data, or excludes it."""
         if not self._patterns:
             return False
-        return self._matches(path) or self._matches(database_of(path) or path)
+        return _matches(path, self._patterns) or _matches(database_of(path) or path, self._patterns)
 
-    def _matches(self, path: str) -> bool:
-        parts = path.split("/")
-        return any(len(parts) == len(pattern) and all(map(fnmatchcase, parts, pattern)) for pattern in self._patterns)
+    def is_excluded(self, path: str) -> bool:
+        """Return whether an entry of the target's `exclude` matches this very path."""
+        return _matches(path, self._excluded)
 
     def is_named_itself(self, path: str) -> bool:
         """Return whether the target has this very path, and not only a pattern or a directory that covers it."""
@@ -119,14 +121,17 @@ class Tree:
         deeper = (pattern for pattern in self._patterns if len(pattern) > len(parts))
         return self.program.startswith(f"{path}/") or any(all(map(fnmatchcase, parts, pattern)) for pattern in deeper)
 
-    def _named_patterns(self) -> Iterator[str]:
-        """Yield the named paths in the tree, both as they are written and as they resolve."""
-        layout = self.layout
-        single_paths = [layout.origin(path) for path in (layout.config, layout.database) if path]
-        for pattern in (*map(glob.escape, single_paths), *layout.data_patterns, *layout.excluded):
-            for path, directory in ((pattern, self._named), (self.disk.real(pattern), self.top)):
+    def _within(self, patterns: Iterable[str]) -> Iterator[list[str]]:
+        """Yield the parts of those patterns that are in the tree, both as they are written and as they resolve."""
+        for pattern in patterns:
+            for path, directory in dict.fromkeys(((pattern, self._named), (self.disk.real(pattern), self.top))):
                 if Path(directory) in Path(path).parents:
-                    yield str(Path(path).relative_to(directory))
+                    yield list(Path(path).relative_to(directory).parts)
+
+
+def _matches(path: str, patterns: Iterable[list[str]]) -> bool:
+    parts = path.split("/")
+    return any(len(parts) == len(pattern) and all(map(fnmatchcase, parts, pattern)) for pattern in patterns)
 
 
 def places_of(layout: Layout) -> list[Path]:

@@ -225,7 +225,7 @@ class BackupWriter:
         single_files = []
         for role, origin, name in self._preferred_names(disk):
             is_utf8 = shown(origin) == origin
-            if not is_utf8 or len(os.fsencode(name)) > _MAX_NAME:
+            if not is_utf8 or len(os.fsencode(name)) > _MAX_NAME or origin in self._layout.linked_settings:
                 continue
             real = disk.real(origin)
             if not self._names.get(real):

@@ -10,6 +10,8 @@ import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from modules.clients.rancher import flag
 from modules.upgrader import presets
 from modules.upgrader.config import Target
@@ -118,7 +120,11 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
         Scope(RELEASE_LIST, (layout.origin(layout.directory / release_list.NAME),) if layout.directory else ()),
         Scope(DIRECTORY, (layout.origin(layout.directory),) if layout.directory else ()),
     )
-    return tuple(with_logs(disk, scope) for scope in scopes if scope.paths or scope.patterns)
+    apart = (
+        replace(scope, paths=tuple(path for path in scope.paths if path not in layout.linked_settings))
+        for scope in scopes
+    )
+    return tuple(with_logs(disk, scope) for scope in apart if scope.paths or scope.patterns)
 
 
 def _database_paths(layout: Layout, disk: Disk) -> tuple[str, ...]:

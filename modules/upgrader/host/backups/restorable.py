@@ -168,20 +168,12 @@ def _check_companion(host: Host, disk: Disk, named: str) -> None:
 
 def _problem_of_named(host: Host, disk: Disk, named: str) -> RejectedError | None:
     """Return why a path or pattern that the target names cannot be saved and restored, or None if it can."""
-    passed: set[str] = set()
-    real = disk.chain(named, passed)[-1]
+    real = disk.real(named)
     layout = host.layout
     named_place = real.removesuffix("/*") or "/"  # Naming all that a directory holds is like naming the directory.
     kind = disk.type_of(real)
-    if layout.link:
-        link_chain = disk.chain(layout.origin(layout.link), set())
-        link = link_chain[0]
-        if link in passed or is_within(real, link_chain):
-            return RejectedError(
-                f"is below {link}, which an upgrade replaces", "move it out, or list it in `exclude` to keep it"
-            )
-        if is_within(link, {named_place, *disk.matches(real)}):
-            return RejectedError(f"holds {link} and the installed versions", "name only the data")
+    if layout.link and (problem := _problem_with_link(host, disk, named)):
+        return problem
     if named_place in SYSTEM_DIRECTORIES:
         return RejectedError("also holds other programs' files", "name only those of this service")
     if real in set(covered.excluded_paths(layout, disk)):
@@ -197,6 +189,27 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> RejectedError | Non
         return RejectedError(
             "is in a temporary directory, which cannot be restored after a power cut", "move it, such as to /var/lib"
         )
+    return None
+
+
+def _problem_with_link(host: Host, disk: Disk, named: str) -> RejectedError | None:
+    """Return why a named path cannot be where it is in relation to the target's `link`, or None if it can."""
+    layout = host.layout
+    assert layout.link
+    passed: set[str] = set()
+    real = disk.chain(named, passed)[-1]
+    link_chain = disk.chain(layout.origin(layout.link), set())
+    link = link_chain[0]
+    if str(Path(named)) in layout.linked_settings and not glob.has_magic(named):
+        if real == link_chain[-1] + str(Path(named)).removeprefix(layout.origin(layout.link)):
+            return None
+        return RejectedError(f"is below {link}, and leads through a further symlink", "name the file itself")
+    if link in passed or is_within(real, link_chain):
+        return RejectedError(
+            f"is below {link}, which an upgrade replaces", "move it out, or list it in `exclude` to keep it"
+        )
+    if is_within(link, {real.removesuffix("/*") or "/", *disk.matches(real)}):
+        return RejectedError(f"holds {link} and the installed versions", "name only the data")
     return None
 
 
@@ -418,6 +431,8 @@ def check_left_behind(host: Host, version: str) -> None:
         if not path.startswith(f"{tree}/") or "/__pycache__" in path:
             continue
         name = path.removeprefix(f"{tree}/")
+        if is_within(f"{link}/{name}", layout.linked_settings):
+            continue
         in_release = layout.artefact(version) / name
         is_missing_from_release = not os.path.lexists(in_release)
         is_open_for_writing = (file_status.st_dev, file_status.st_ino) in written

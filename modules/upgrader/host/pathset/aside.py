@@ -66,7 +66,12 @@ class Aside:
     def sync(self) -> None:
         """Make what was kept durable."""
         while self._touched:
-            self._files.sync(self._touched.pop())
+            try:
+                self._files.sync(self._touched.pop())
+            except OSError as error:
+                if not is_full(error):
+                    raise
+                self.is_incomplete = True
 
     def _place(self, source: Path, path: str) -> Path | None:
         """Return a free place for the file, or None if it is kept already.

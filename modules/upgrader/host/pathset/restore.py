@@ -59,7 +59,8 @@ class Restorer:
         created_directories = [entry for entry in reversed(wanted) if entry.is_directory]
         for entry in (*differences.altered, *differences.directories, *created_directories):
             self._attempt(entry.path, partial(self._correct_metadata, entry))
-        self._aside.leave_reserve()
+        with contextlib.suppress(OSError):  # The service may well start without that space.
+            self._aside.leave_reserve()
         if self._errors:
             raise next(iter(self._errors.values()))
 
@@ -105,8 +106,13 @@ class Restorer:
 
     def _correct_metadata(self, entry: Entry) -> None:
         with self._pinned(entry.path) as place:
-            if not has_metadata(self._differences.disk, entry, place.lstat()):
-                self._give(place, entry)
+            disk = self._differences.disk
+            try:
+                if not has_metadata(disk, entry, place.lstat()):
+                    self._give(place, entry)
+            except OSError:  # The time of a directory is not worth a failed rollback.
+                if not (entry.is_directory and has_metadata(disk, replace(entry, mtime=None), place.lstat())):
+                    raise
 
     def _set_aside(self) -> None:
         """Keep copies of all that will be replaced or removed, and remove the added paths.
@@ -116,10 +122,14 @@ class Restorer:
         differences = self._differences
         # The program's symlink only selects one of the installed versions, so it is not worth keeping.
         replaced = [entry.path for entry in differences.wrong if not (entry.role == "executable" and entry.link)]
-        for path in (*differences.added, *replaced):
-            if not path.endswith(f"/{TEMPORARY}") and not is_within(path, differences.expendable):
-                self._attempt(path, partial(self._keep, path))
-        self._aside.sync()
+        outgoing = (path for path in (*differences.added, *replaced) if not path.endswith(f"/{TEMPORARY}"))
+        kept = [path for path in outgoing if not is_within(path, differences.expendable)]
+        for path in kept:
+            self._attempt(path, partial(self._keep, path))
+        try:
+            self._aside.sync()
+        except OSError as error:  # The paths that need no copy are restored all the same.
+            self._errors = dict.fromkeys(kept, error) | self._errors
         # In reverse order, a directory is removed after its content.
         for path in sorted(differences.added, reverse=True):
             if not self._is_log_of_outdated_database(path):

@@ -56,7 +56,7 @@ class Program(Protocol):
         """Mark the installed version as verified, so that keadm is started from it in future."""
 
     def sweep(self) -> None:
-        """Remove temporary files left by an interrupted replacement."""
+        """Remove temporary files left by an interrupted replacement, as far as that is possible."""
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         """Delete old versions, keeping the installed one and the newest others, `keep` in total.
@@ -101,6 +101,8 @@ class FileProgram:
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         self.release()
+        if os.path.lexists(self._copy):  # The copy must not be written into somebody else's file.
+            self._files.remove(self._copy)
         self._files.copy(source, self._copy, self._place if like_installed else None)
         self._prepared = {source: digest_of(self._copy)}
         with contextlib.suppress(OSError):  # Without hard links, a rollback copies the backup.
@@ -134,14 +136,16 @@ class FileProgram:
         self._prepared = {}
         for path in (self._copy, self._previous):
             if os.path.lexists(path):
-                self._files.discard(path)
+                with contextlib.suppress(OSError):  # A leftover must not prevent a rollback.
+                    self._files.discard(path)
 
     def trust(self) -> None:
         """Do nothing, as keadm is not part of a single-file target."""
 
     def sweep(self) -> None:
         for left in self._place.parent.glob(f".{self._place.name}.new"):
-            self._files.remove(left)
+            with contextlib.suppress(OSError):
+                self._files.remove(left)
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         """Do nothing, as only one version is installed at a time."""
@@ -207,11 +211,12 @@ class TreeProgram:
     def sweep(self) -> None:
         for left in self._trees.glob(".*.new"):
             name = left.name[1:].removesuffix(".new")
-            if left.is_symlink():
-                if self._is_own_link_name(name):
-                    self._files.remove(left)
-            elif left.is_dir() and (_TREE.fullmatch(name) or (self._is_agent and is_version(name))):
-                self._files.remove_tree(left)
+            with contextlib.suppress(OSError):
+                if left.is_symlink():
+                    if self._is_own_link_name(name):
+                        self._files.remove(left)
+                elif left.is_dir() and (_TREE.fullmatch(name) or (self._is_agent and is_version(name))):
+                    self._files.remove_tree(left)
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
         needed = set(self._linked_trees())

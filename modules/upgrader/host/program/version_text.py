@@ -22,6 +22,7 @@ _COMPLAINT = re.compile(
     r"|unknown (?:flag|option|command|argument)|not (?:defined|found))(?![\w-])"
 )
 _LEGAL = re.compile(r"(?i)copyright|licen[cs]e")
+_REQUIREMENT = re.compile(r"(?i)\b(?:requires|needs)\b")
 _MAX_LINE = 500
 INTERPRETER = re.compile(
     r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|luajit|node|nodejs|deno|bun|java|dotnet|mono|beam|beam\.smp)"
@@ -117,7 +118,7 @@ def _is_plausible(match: re.Match[str], *, failed: bool) -> bool:
     """Return whether numbers on a line may be the program's version. Those without a label must pass more tests."""
     text = match.group()
     before = match.string[: match.start()]
-    if _COMPLAINT.search(before) or _LEGAL.search(before) or not is_any_version(text):
+    if any(words.search(before) for words in (_COMPLAINT, _LEGAL, _REQUIREMENT)) or not is_any_version(text):
         return False
     if _is_labelled(match) or _THREE_NUMBERS.fullmatch(text):
         return True

@@ -31,8 +31,8 @@ def find_application(service: RunningService, report: Report) -> NamedTarget:
     """Return a target with the settings that say which files a release replaces. Raises RejectedError.
 
     A release always has the program. The first of these that applies adds to it: a symlink to the installed version
-    (`link`), a project's directory (`directory`), or the libraries of a virtual environment (`companions`). The format
-    `any` marks a program that is a script or an archive.
+    (`link`), or the directory of a project or a virtual environment (`directory`). The format `any` marks a
+    program that is a script or an archive.
     """
     entry, evidence = _program(service)
     executable = Path(entry.executable or "")
@@ -49,9 +49,6 @@ def find_application(service: RunningService, report: Report) -> NamedTarget:
         report.state(directory, "the application")
         inside = executable if executable.is_relative_to(directory.path) else executable.resolve()
         return replace(entry, directory=str(directory.path), executable=str(inside))
-    if libraries := _site_packages(executable):
-        report.state(Finding(libraries, "the program is a launcher in that virtual environment"), "part of a release")
-        return replace(entry, companions=(str(libraries),))
     if entry.format == "any" and (neighbour := _neighbour(executable)):
         report.doubts.append(
             f"{executable} may load other files, such as {neighbour}. List those of its releases in `companions`."
@@ -242,7 +239,9 @@ def _project(service: RunningService, executable: Path, *, is_script: bool) -> F
     """
     real = executable.resolve()
     directories = list(itertools.takewhile(lambda parent: not is_common_directory(parent), real.parents))
-    if not directories or _site_packages(executable):
+    if _site_packages(executable):
+        return Finding(real.parent.parent, "the program is a launcher in that virtual environment")
+    if not directories:
         return None
     if is_script and (described := _described_project(directories)):
         return described

@@ -19,6 +19,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from modules.clients.images import host_architecture
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, target_problems
+from modules.upgrader.host.application import libraries, recipes
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.probes import spec_of
@@ -227,14 +228,33 @@ def _print_verdict(version: str, report: Report) -> None:
 
 
 def _advise_publishing(name: str, entry: NamedTarget, version: str) -> None:
-    if not (entry.allow and (entry.directory or entry.link or entry.companions)):
+    if not (entry.allow and (top := entry.directory or entry.link)):
         return
     flags = f"--image {entry.allow[0]} --target {name} --version {version} --arch {host_architecture()}"
     if entry.version_args == ():
         flags += " --unversioned"
     _say("Before the first upgrade, publish the installed version, so that its files can be told from yours.")
-    _say("Use its maker's archive, and never the installed directory, which has your files too:")
-    _say(f"  beehive image build {flags} ARCHIVE")
+    _say("Never publish the installed directory, which has your files too.")
+    if recipe := _recipe_for(Path(top), os.path.relpath(entry.executable or "", top)):
+        _say("A release includes its dependencies, so install it afresh on a machine like this one:")
+        _say(f"  {recipe.commands}")
+    else:
+        _say("Use its maker's archive. If npm or pip must add its dependencies, give a fresh installation instead:")
+    _say(f"  beehive image build {flags} {recipe.release if recipe else 'ARCHIVE'}")
+
+
+def _recipe_for(top: Path, program: str) -> recipes.Recipe | None:
+    """Return how to install the application again, if it is a package that npm or pip has installed."""
+    environments = (str(path.relative_to(top)) for path in top.glob(f"lib/*/{libraries.OF_PIP}"))
+    for package in libraries.find_packages(top, environments):
+        source = f"{package.name}@{package.version}"
+        if program in package.files:
+            return recipes.with_pip(f"{package.name}=={package.version}")
+        if not package.path and libraries.OF_NPM in top.parts:
+            return recipes.with_npm(source, package.name)
+        if program.startswith(f"{package.path}/"):
+            return recipes.with_npm_project(source)
+    return None
 
 
 def _check(host: Host) -> str:

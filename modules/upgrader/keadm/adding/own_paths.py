@@ -50,13 +50,40 @@ class OwnPaths:
     def configuration(self) -> list[Finding]:
         """Return the files that the command names, and then those in the usual places."""
         candidates = (*self._named_configuration(), *self._usual_configuration(), *self._settings_in_application())
-        return outermost(self._own(finding for finding in candidates if self._is_apart(finding.path)))
+        return outermost(self._own(filter(None, map(self._as_settings, candidates))))
+
+    def _as_settings(self, finding: Finding) -> Finding | None:
+        """Return a finding under the path by which a target can name it as settings, or None if it cannot."""
+        link = Path(self._entry.link) if self._entry.link else None
+        if link is None or link not in finding.path.parents:
+            return finding if self._is_apart(finding.path) else None
+        real = finding.path.resolve()
+        if self._is_apart(real):
+            return finding._replace(path=real)
+        if link.resolve() not in real.parents or self._program.resolve().is_relative_to(real):
+            return None
+        return finding._replace(path=link / real.relative_to(link.resolve()))
+
+    def named_in_application(self) -> Iterator[Finding]:
+        """Yield the files of settings and keys that the unit names among the release's, even if they are shared."""
+        top = self._entry.directory or self._entry.link
+        for flag, finding in self._named_paths():
+            path = finding.path
+            is_users = _looks_like_settings(flag, path) or path.suffix in _CREDENTIALS
+            if (
+                top
+                and is_users
+                and path.is_relative_to(top)
+                and path.is_file()
+                and (named := self._as_settings(finding))
+            ):
+                yield named
 
     def _named_configuration(self) -> Iterator[Finding]:
         """Yield the configuration that the command or a variable names, and report the files that are left out."""
         for flag, finding in self._named_paths():
             path = finding.path
-            looks_like_configuration = "conf" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
+            looks_like_configuration = _looks_like_settings(flag, path)
             may_be_configuration = looks_like_configuration or path.is_relative_to("/etc")
             if path in self._service.written or not may_be_configuration:
                 continue
@@ -130,8 +157,18 @@ class OwnPaths:
     def written_in_application(self) -> list[Finding]:
         """Return the entries of the application's directory in which the service has a file open for writing."""
         written = (file for file in self._service.written if not may_be_log(str(file)))  # It goes with its database.
-        entries = filter(None, map(self._entry_of_application, written))
-        return outermost(Finding(entry, "the service writes there") for entry in entries if self._is_apart(entry))
+        if self._entry.link:
+            entries = list(self._entries_below(Path(self._entry.link), written))
+        else:
+            entries = [entry for entry in map(self._entry_of_application, written) if entry and self._is_apart(entry)]
+        return outermost(Finding(entry, "the service writes there") for entry in entries)
+
+    @staticmethod
+    def _entries_below(link: Path, files: Iterable[Path]) -> Iterator[Path]:
+        """Yield the directories for logs and caches at the top of `link` that hold these files."""
+        top = link.resolve()
+        names = (file.relative_to(top).parts[0] for file in files if top in file.parents)
+        return (link / name for name in names if name in _TRANSIENT_DIRECTORIES)
 
     def _declared_stores(self) -> Iterator[Finding]:
         service = self._service
@@ -182,17 +219,10 @@ class OwnPaths:
         directories = itertools.takewhile(
             lambda path: not is_common_directory(path) and self._is_apart(path), file.parents
         )
-        own = [path for path in directories if path.parent == Path("/var/lib") or self._is_named_or_owned(path)]
+        own = [path for path in directories if path.parent == Path("/var/lib") or path.name.lstrip(".") in self._names]
         if own:
             return own[-1]
         return file if is_database(str(file)) else None
-
-    def _is_named_or_owned(self, directory: Path) -> bool:
-        if directory.name.lstrip(".") in self._names:
-            return True
-        with contextlib.suppress(KeyError):
-            return self._service.unit.user not in ("", "root") and directory.owner() == self._service.unit.user
-        return False
 
     def _may_be_data(self, path: Path, configuration: Sequence[Path]) -> bool:
         """Return False for the release's files, the configuration, and places for logs, caches or temporary files."""
@@ -238,8 +268,7 @@ class OwnPaths:
     def _is_apart(self, path: Path) -> bool:
         """Return whether a path is clear of the release's files and the interpreter, and is no common directory."""
         real = path.resolve()
-        release = (self._entry.link or self._program, *(self._entry.companions or ()))
-        programs = [Path(place).resolve() for place in (*release, self._service.binary)]
+        programs = [Path(place).resolve() for place in (self._entry.link or self._program, self._service.binary)]
         overlaps = any(place.is_relative_to(real) or real.is_relative_to(place) for place in programs)
         return not (overlaps or is_common_directory(real))
 
@@ -260,6 +289,10 @@ class OwnPaths:
         self._report.state(Finding(path, reason), "left out")
 
 
+def _looks_like_settings(flag: str, path: Path) -> bool:
+    return "conf" in flag or "settings" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
+
+
 def _is_in_place_without_data(path: Path, configuration: Sequence[Path]) -> bool:
     """Return whether the path lies within the configuration, or in a directory such as `/run` or `/var/log`."""
     return any(path.is_relative_to(place) for place in (*map(Path, _NOT_DATA), *configuration))
@@ -267,5 +300,5 @@ def _is_in_place_without_data(path: Path, configuration: Sequence[Path]) -> bool
 
 def _has_name_of_settings(path: Path) -> bool:
     """Return whether the name is like that of settings, and not that of a project's own file, such as a lock file."""
-    is_of_project = path.name in PROJECT_FILES or re.search(r"lock|tsconfig|^\.(?!env)|compose", path.name)
+    is_of_project = path.name in PROJECT_FILES or re.search(r"lock|tsconfig|^\.(?!env)|compose|^pyvenv", path.name)
     return not is_of_project and bool(_SETTINGS_NAME.fullmatch(path.name) or path.suffix in CONFIG_SUFFIXES)

@@ -44,12 +44,11 @@ def find_data(services: Sequence[RunningService], entry: NamedTarget, report: Re
 
 
 def with_kept_paths(service: RunningService, entry: NamedTarget, data: Sequence[Path], report: Report) -> NamedTarget:
-    """Add to `exclude` what the service writes in its application's directory, unless a backup already covers it."""
-    if not entry.directory:
-        return entry
+    """Add to `exclude` what the service writes or its unit names in the application, unless a backup covers it."""
+    own_paths = OwnPaths(service, entry, report)
     saved = [path for path in (entry.config, entry.database, *(entry.files or ())) if path]
-    inside = [Finding(path, "it is data") for path in data if path.is_relative_to(entry.directory)]
-    candidates = outermost([*inside, *OwnPaths(service, entry, report).written_in_application()])
+    inside = [Finding(path, "it is data") for path in data if entry.directory and path.is_relative_to(entry.directory)]
+    candidates = outermost([*inside, *own_paths.written_in_application(), *own_paths.named_in_application()])
     kept = [finding for finding in candidates if not any(map(finding.path.is_relative_to, saved))]
     for finding in kept:
         report.state(finding, "excluded from upgrades and rollbacks")

@@ -105,7 +105,8 @@ class PackageChange(Part):
             yield
         finally:
             for drop_in in drop_ins:
-                self.files.remove(drop_in)
+                with contextlib.suppress(OSError):
+                    self.files.remove(drop_in)
 
     def _settle(self) -> None:
         """Read the packages' unit files, and stop again what their scripts have started, such as a timer."""

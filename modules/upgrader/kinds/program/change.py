@@ -1,5 +1,7 @@
 """The change that replaces the target's program: an upgrade, or a requested rollback to a backup."""
 
+import contextlib
+
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
@@ -60,7 +62,11 @@ class ProgramChange(Part):
     def prepare(self) -> None:
         plan = self.plan
         program = self.host.program
-        self._release.release()  # An attempt whose record was lost may have left its renames half done.
+        try:
+            self._release.release()  # An earlier attempt may have left its renames half done.
+        except OSError:
+            if not plan.is_rollback:
+                raise
         if plan.is_rollback:
             backup = self.backups.check_rollback()
             saved = backup.executable
@@ -97,8 +103,11 @@ class ProgramChange(Part):
             keadm_log.warning("%s", error.reason)
 
     def restore(self) -> None:
-        self._release.finish_renames()
+        is_first_restore = not (self.plan.is_rollback or self.record.section(VersionSection).restored)
+        with contextlib.suppress(RejectedError, OSError):  # The old version must return in any case.
+            self._release.take_back(is_unused=is_first_restore and self.record.data_untouched)
         self.backups.restore(with_program=True)
+        self._release.take_back(is_unused=False)  # A file of the user may have lacked its directory until now.
 
     def _kill_provider(self) -> None:
         if problem := kill_provider(self.host, self.plan):

@@ -53,7 +53,7 @@ class ReleaseFiles(Part):
             return Observed(old=False, new=False)
         old, new = self.record.section(VersionSection).companions
         state = self._state()
-        return Observed(old=state == old, new=state == new and not self._next.exists())
+        return Observed(old=state == old, new=state == new and status_of(str(self._next)) is None)
 
     def _state(self) -> str:
         single_files = (digest_of(tree.at(tree.only)) for tree in self._trees() if tree.only)
@@ -126,7 +126,7 @@ class ReleaseFiles(Part):
         record = survey.next_record()
         if replacement := self._prepared.get(survey.tree.key):
             for path, content in survey.new.items():
-                if content == record.contents[path] and (status := status_of(f"{replacement.new}/{path}")):
+                if content == record.contents.get(path) and (status := status_of(f"{replacement.new}/{path}")):
                     record.stamps[path] = stamp_of(status)
         return record
 
@@ -171,7 +171,7 @@ class ReleaseFiles(Part):
                 self._companions.swap(survey.tree.key)
         records.commit_next(self.files, self.layout)
         for replacement in self._prepared.values():
-            replacement.finish_renames()
+            replacement.make_renames()
         if self.layout.companions and not self.observe().new:
             raise RejectedError("the installed companions are not those that were checked")
 
@@ -183,8 +183,10 @@ class ReleaseFiles(Part):
         carrier = Carrier(self.files, survey.tree, top)
         give_all(self.files, Path(survey.tree.disk.at(top)), survey.permissions, survey.new)
         carrier.adopt_directories(survey.shared_directories())  # A secret must never be in a more open directory.
-        if paths := [*survey.staying, *survey.carried]:
-            carrier.carry(paths)
+        for path in sorted(survey.withheld):
+            carrier.remove(path)
+        carrier.carry((*survey.staying, *survey.carried))
+        if survey.staying or survey.carried or survey.withheld:
             self.record = replace(self.record, plan=replace(self.plan, new_digest=self.host.program.digest()))
         carrier.note_left(self.plan.old_digest)
 
@@ -202,12 +204,10 @@ class ReleaseFiles(Part):
 
     # ---- Afterwards -------------------------------------------------------------------------------------------------
 
-    def finish_renames(self) -> None:
-        """Complete an interrupted swap, so that every file of the user is in its place."""
+    def take_back(self, *, is_unused: bool) -> None:
+        """Reverse an unfinished swap, so that every file of the user is in its place."""
         for replacement in self._replacements().values():
-            if replacement.pending_renames():
-                records.commit_next(self.files, self.layout)
-                replacement.finish_renames()
+            replacement.take_back(is_unused=is_unused)
 
     def release(self) -> None:
         """Remove what `prepare` and `swap` have left, but keep an outgoing file that was written during the stop."""
@@ -223,7 +223,6 @@ class ReleaseFiles(Part):
             self.files.discard(self._next)
 
     def _remove_copies(self) -> None:
-        self.finish_renames()
         for replacement in self._replacements().values():
             replacement.clean_up()
         self._companions.release()

@@ -17,7 +17,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.program.tree import digest_of_tree
 from modules.upgrader.staging import stager
 from modules.upgrader.targets import Targets
-from tests.support.upgrader.application import lay_files
+from tests.support.upgrader.application import lay_files, npm_package, pip_package
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE, image_command
 
@@ -87,6 +87,15 @@ def test_private_modes_of_an_archive_are_kept(tmp_path, form):
     assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "a")) == 0
     expected = modes | {"run": 0o755, "README": 0o644, "secrets/pin": 0o600}
     assert modes_in_image(tmp_path) == {f"release/{name}": mode for name, mode in expected.items()}
+
+
+def test_module_that_begins_like_a_script_keeps_its_mode(tmp_path):
+    for name in ("run", "site-packages/tool.py"):
+        put(tmp_path / "a" / name, PROGRAM).chmod(0o644)
+
+    assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), "gztar", tmp_path, "a")) == 0
+
+    assert modes_in_image(tmp_path) == {"release/run": 0o755, "release/site-packages/tool.py": 0o644}
 
 
 def test_release_that_is_private_throughout_shows_only_a_umask(tmp_path):
@@ -204,9 +213,12 @@ def test_empty_directories_of_an_archive_are_staged(tmp_path, setting):
     assert stager.load_extracted(layout, "v2.90")
 
 
-def test_program_may_be_the_launcher_of_an_environment_that_was_built_elsewhere(tmp_path):
+@pytest.mark.parametrize(
+    "start", ["#!/build/bin/python3", "#!/bin/sh\n'''exec' \"/my build/bin/python3\" \"$0\" \"$@\"\n' '''"]
+)
+def test_program_may_be_the_launcher_of_an_environment_that_was_built_elsewhere(tmp_path, start):
     environment = {"pyvenv.cfg": "", "bin/python3": "-> /bin/sh"}
-    lay_files(tmp_path / "a", environment | {"bin/run": "#!/build/bin/python3\necho 2.90\n", "a.py": ""})
+    lay_files(tmp_path / "a", environment | {"bin/run": f"{start}\necho 2.90\n", "a.py": ""})
     assert build(tmp_path, tmp_path / "a") == 0
     with mock.patch.object(stager, "check_program"):  # Only a real host can run it at its installed path.
         layout = staging_host(tmp_path, "/opt/a/bin/run", directory="/opt/a").layout
@@ -233,3 +245,37 @@ def test_launcher_is_not_asked_with_the_packages_of_this_machine(tmp_path, capsy
     assert build(tmp_path, tmp_path / "a") == 0
     assert f"would load the packages of {tmp_path}/old" in capsys.readouterr().err
     assert build(tmp_path, tmp_path / "a", version="2.80.1") == 1
+
+
+@pytest.mark.parametrize("is_bare", [True, False])
+def test_archive_of_npm_without_its_dependencies_gets_a_warning_with_the_recipe(tmp_path, capsys, is_bare):
+    lay_files(tmp_path, npm_package("package", "2.90", "core"))
+    if not is_bare:
+        lay_files(tmp_path, npm_package("package/node_modules/core", "1"))
+    archive = shutil.make_archive(str(tmp_path / "a"), "gztar", tmp_path, "package")
+
+    assert build(tmp_path, archive) == 0
+
+    advice = capsys.readouterr().err
+    assert ("Warning: The release lacks its dependencies core" in advice) == is_bare
+    assert (f"npm install --global --prefix build {archive}" in advice) == is_bare
+
+
+def test_wheel_gets_the_recipe(tmp_path, capsys):
+    lay_files(tmp_path / "unpacked", pip_package(".", "station", "2.90", "core"))
+    wheel = shutil.move(shutil.make_archive(str(tmp_path / "a"), "zip", tmp_path / "unpacked"), tmp_path / "a.whl")
+
+    assert build(tmp_path, wheel) == 1
+    assert f"build/bin/pip install --no-compile {wheel}" in capsys.readouterr().err
+    assert build(tmp_path, tmp_path / "unpacked") == 0
+    assert "build/bin/pip install --no-compile station==2.90" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("target", ["station", "weather"])
+@pytest.mark.parametrize(("version", "code"), [("2.90", 0), ("1.70", 1)])
+def test_version_of_an_environment_is_that_of_its_application(tmp_path, target, version, code):
+    library = "lib/python3.11/site-packages"
+    lay_files(tmp_path / "a", {"pyvenv.cfg": "", "bin/python3": "-> /bin/sh"})
+    lay_files(tmp_path / "a", pip_package(library, "station", "2.90", "core") | pip_package(library, "core", "1.70"))
+
+    assert build(tmp_path, tmp_path / "a", target=target, version=version) == code

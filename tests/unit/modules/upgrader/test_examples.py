@@ -43,5 +43,5 @@ def test_provider_example_uses_an_absolute_path() -> None:
 
 def test_example_targets_load_with_at_most_two_lines_by_hand() -> None:
     examples = {path.stem: path.read_text() for path in (TOP / "configs/examples/targets").iterdir()}
-    assert len(examples) == 19
+    assert len(examples) == 22
     assert all(name in loaded(text).targets and text.count("by hand") <= 2 for name, text in examples.items())

@@ -11,6 +11,7 @@ from modules.upgrader.host.services.service import Unit
 from modules.upgrader.host.system import shared_files
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.adding import own_paths, proposal
+from modules.upgrader.keadm.adding.command import _recipe_for
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, why_unsupported
 from tests.support.upgrader.broker import put
@@ -261,3 +262,42 @@ def test_data_is_in_the_users_home_under_the_name_of_the_application(top, monkey
     monkeypatch.setattr(own_paths.pwd, "getpwnam", lambda user: SimpleNamespace(pw_dir=top / user))
     running = service(top, "node node-red/red.js", unit=Unit(user="pi"))
     assert propose(running)[1] == [top / "pi/.node-red"]
+
+
+def test_environment_of_a_launcher_is_the_directory(top):
+    put(top / "station/pyvenv.cfg")
+    put(top / "station/lib/python3.11/site-packages/station-5.0.dist-info/RECORD", "../../../bin/stationd,,")
+    launcher = put(top / "station/bin/stationd", "#!python")
+
+    entry = propose(service(top, f"python3 {launcher}"))[0]
+
+    assert entry == NamedTarget(directory=f"{top}/station", executable=str(launcher), format="any")
+    assert _recipe_for(top / "station", "bin/stationd").commands.endswith("pip install --no-compile station==5.0")
+
+
+def test_settings_that_the_unit_names_below_a_link_are_the_users(top):
+    for name in ("bin/broker", "conf/broker.conf", "conf/broker.key"):
+        put(top / "broker-1.0" / name)
+    (top / "broker").symlink_to("broker-1.0")
+
+    entry = propose(service(top, "broker/bin/broker -c broker/conf/broker.conf --key broker/conf/broker.key"))[0]
+
+    assert entry.link == f"{top}/broker"
+    assert entry.config == f"{top}/broker/conf/broker.conf"
+    assert entry.exclude == (f"{top}/broker/conf/broker.key",)
+
+
+def test_logs_below_a_link_are_excluded(top):
+    log = put(top / "broker-1.0/logs/today")
+    (top / "broker").symlink_to("broker-1.0")
+
+    assert propose(service(top, "broker/bin/broker", written=(log,)))[0].exclude == (f"{top}/broker/logs",)
+
+
+def test_directory_is_no_store_just_because_the_services_user_owns_it(top, monkeypatch):
+    index = put(top / ".local/state/broker/index/1")
+    monkeypatch.setattr(Path, "owner", lambda _: "pi")
+
+    data = propose(service(top, "server", unit=Unit(user="pi"), written=(index,)))[1]
+
+    assert data == [top / ".local/state/broker"]

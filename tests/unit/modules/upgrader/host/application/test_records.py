@@ -120,7 +120,7 @@ def test_renames_without_an_open_attempt_are_not_made(tmp_path):
 
 
 @pytest.mark.parametrize("is_inner", [True, False])
-def test_renames_of_an_earlier_releases_open_attempt_are_completed_within_the_directory(tmp_path, is_inner):
+def test_renames_of_an_earlier_releases_open_attempt_are_taken_back_within_the_directory(tmp_path, is_inner):
     shop = installed(tmp_path, is_published=False)
     outside = put(tmp_path / "opt/other", "kept")
     plan = shop.stage_release(SECOND, NEW)

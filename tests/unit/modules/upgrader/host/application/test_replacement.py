@@ -89,12 +89,12 @@ def test_file_that_the_service_writes_as_it_stops_is_kept(shop):
     assert shop.contents() == USERS | NEW | {"lib/state": "late"}
 
 
-def test_edit_of_a_releases_file_is_named(shop):
+def test_edit_of_a_releases_code_is_a_warning(shop):
     upgrade(shop)
     time.sleep(0.02)
     shop.lay({"lib/app.js": "patched"})
     assert upgrade(shop, THIRD).ok
-    assert "changed on this host, and kept: lib/app.js" in last_notes(shop)
+    assert "left as yours, although the release differs: lib/app.js" in str(last_notes(shop))
     assert shop.contents()["lib/app.js"] == "patched"
 
 

@@ -10,45 +10,25 @@ import pytest
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.host.backups.backup import load_backup
-from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.program.recorded import record_version, recorded_version
-from modules.upgrader.host.program.tree import digest_of_all, digest_of_tree
+from modules.upgrader.host.program.tree import digest_of_all
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.keadm.commands import _rollback_details
-from modules.upgrader.staging.stager import Extracted
 from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
-from tests.support.upgrader.application import TOP, Shop, lay_files
+from tests.support.upgrader.application import SHAPES, TOP, Shop, lay_files, shop_of
 from tests.support.upgrader.application_judge import ACCESS_ACL, DEFAULT_ACL, shut_out
-from tests.support.upgrader.broker import FIRST, SECOND, last_notes, put
+from tests.support.upgrader.broker import FIRST, SECOND, THIRD, last_notes, put
 
 OLD = {"lib/app.js": "1", "lib/helper": "1", "conf/sample": "1", "state.json": "seed"}
 NEW = OLD | {"lib/app.js": "2", "web/page": "2"}
 DATABASE = "SQLite format 3\0"
 
 
-class CompanionShop(Shop):
-    def stage_release(self, version, files, manner="good"):
-        plan, staging = self.stage(version, manner), self.layout.upgrade(version)
-        lay_files(staging / "shop", files)
-        digests = {"shop": digest_of_tree(staging / "shop")}
-        extracted = Extracted(version, "", None, plan.new_digest, 0, companions=digests)
-        put(staging / MANIFEST, msgspec.json.encode(extracted))
-        return plan
-
-
-@pytest.fixture(params=["directory", "link", "companions"])
+@pytest.fixture(params=SHAPES)
 def shop(request, tmp_path, monkeypatch):
     monkeypatch.setattr("os.fsync", lambda _: None)
-    settings = {"config": "/etc/shop", "database": "", "exclude": (), "directory": ""}
     put(tmp_path / "etc/shop/db.json", "old")
-    if request.param == "link":
-        (tmp_path / "opt/releases/1").mkdir(parents=True)
-        (tmp_path / TOP[1:]).symlink_to("releases/1")
-    if request.param == "companions":
-        host = CompanionShop(tmp_path, **settings, companions=(TOP,), executable="/usr/bin/broker")
-        host.top = tmp_path / TOP[1:]
-    else:
-        host = Shop(tmp_path, **settings | {request.param: TOP})
+    host = shop_of(request.param, tmp_path, config="/etc/shop")
     host.lay(OLD)
     host.publish(FIRST, OLD)
     return host
@@ -220,3 +200,86 @@ def test_unlisted_worker_stops_only_the_rollback_of_a_healthy_service(shop, monk
     monkeypatch.setattr(shop, "is_healthy", lambda: False)
     warnings = preview_rollback(shop, backup, Occasion.REQUEST).warnings
     assert "worker would go on running the replaced version" in warnings
+
+
+SAMPLES = {"apps/docs/index": "1", "apps/docs/lib/a.jar": "1", "apps/manager/index": "1"}
+
+
+@pytest.mark.parametrize("manner", ["good", "crash"])
+def test_rollback_removes_the_folders_that_the_upgrade_has_put_back(shop, manner):
+    shop.lay({"apps/mine": "own"})
+    shop.publish(FIRST, OLD | SAMPLES)
+
+    upgrade(shop, NEW | SAMPLES, manner)
+    if manner == "good":
+        assert f"deleted on this host, and put back: {named(shop, 'apps/docs', 'apps/manager')}" in last_notes(shop)
+        shop.roll_back()
+
+    assert os.listdir(shop.top / "apps") == ["mine"]
+    assert last_notes(shop) == []
+
+
+def test_rollback_keeps_a_file_that_was_put_back_and_then_edited(shop):
+    shop.publish(FIRST, OLD | SAMPLES)
+    upgrade(shop, NEW | SAMPLES)
+    shop.lay({"apps/docs/index": "mine"})
+
+    shop.roll_back()
+
+    assert shop.contents() == OLD | {"apps/docs/index": "mine"}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    ("excluded", "own", "is_published"),
+    [
+        (("apps/docs", "apps/manager"), {"apps/mine": "own"}, True),
+        (("apps/docs", "apps/manager"), {}, False),
+        (("apps/*",), {}, True),
+        (("apps",), {"apps/mine": "own"}, True),
+    ],
+)
+def test_what_is_deleted_and_excluded_stays_away(tmp_path, monkeypatch, shape, excluded, own, is_published):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    shop = shop_of(shape, tmp_path, exclude=tuple(f"{TOP}/{path}" for path in excluded))
+    shop.lay(OLD | own)
+    if is_published:
+        shop.publish(FIRST, OLD | SAMPLES)
+
+    for version in (SECOND, THIRD):
+        result = run_attempt(shop, shop.stage_release(version, NEW | SAMPLES | {f"apps/docs/{version}.jar": "2"}))
+
+        assert result.to_version == version, result.reason
+        assert shop.contents() == NEW | own
+        assert "apps/docs" not in str(last_notes(shop))
+
+
+def test_pattern_withholds_no_file_that_is_new_in_the_release(tmp_path):
+    shop = shop_of("directory", tmp_path, exclude=(f"{TOP}/lib/log*",))
+    shop.lay(OLD)
+    shop.publish(FIRST, OLD)
+
+    upgrade(shop, NEW | {"lib/logger.js": "2"})
+
+    assert "lib/logger.js" in shop.contents()
+
+
+@pytest.mark.parametrize("config", ["conf/sample", "conf"])
+@pytest.mark.parametrize("way_back", ["crash", "rollback", "keep"])
+def test_settings_below_a_link_move_on_and_return(tmp_path, monkeypatch, config, way_back):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    shop = shop_of("link", tmp_path, config=f"{TOP}/{config}")
+    own = {"conf/sample": "my password"}
+    shop.lay(OLD | own)
+    shop.memory.on_crash = lambda: shop.lay({"conf/sample": "migrated"})
+
+    upgrade(shop, NEW | {"conf/sample": "2"}, "crash" if way_back == "crash" else "good")
+    if way_back != "crash":
+        assert shop.contents() == NEW | own
+        shop.lay({"conf/sample": "migrated"})
+        assert shop.roll_back(keeps_data=way_back == "keep").to_version == FIRST
+
+    assert shop.contents() == OLD | own
+    assert [copy.read_text() for copy in shop.layout.aside.rglob("sample")] == ["migrated"]
+    assert ("rewound as configuration" in str(last_notes(shop))) == (way_back == "keep")
+    assert "not restored" not in str(last_notes(shop))

@@ -1,0 +1,147 @@
+"""A path that cannot be written any more leaves one whole version and a true result, whenever that begins.
+
+Each change of a file in turn fails, and so does every later change of that path. A rollback may then fail only if it
+needs that path in order to restore or to protect something, and must work once the path can be written again.
+"""
+
+import contextlib
+import errno
+import shutil
+from fnmatch import fnmatchcase
+
+import pytest
+
+from modules.upgrader.attempt import executor
+from modules.upgrader.attempt.record import Record
+from modules.upgrader.host.names import attempt_key
+from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted, run_attempt
+from modules.upgrader.versions import planning
+from tests.support.fakes.failing_disk import FailingFiles
+from tests.support.upgrader.application import SHAPES, shop_of
+from tests.support.upgrader.broker import FIRST, SECOND, last_notes, put
+
+RELEASES = {
+    FIRST: {"lib/app.js": "1", "dropped/a.js": "1", "page": "1"},
+    SECOND: {"lib/app.js": "2", "added/a.js": "2", "page": "2"},
+}
+OWN = {"lib/plugins/mine.js": "own"}
+ERRORS = (errno.ENOSPC, errno.EROFS, errno.EXDEV, errno.EPERM)
+RESTORED = ("opt", "opt/*", "usr/bin*", "srv*")
+NOT_RESTORED = ("*.beehive-upgrade*", "*.previous", "opt/*v1.1.0-*")
+PROTECTING = ("var/lib/beehive/upgrader", "var/lib/beehive/upgrader/targets*")
+"""Where the directories for the copies of replaced data are made."""
+WAY_BACK = ("etc/kubeedge/targets/broker/backup*", "var/lib/beehive/upgrader/records*")
+"""A requested rollback does not begin without its record, and without a backup of what it replaces."""
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    monkeypatch.setattr(executor, "_SAVE_RETRY_DELAY", 0)
+
+
+class Case:
+    """A host just before a `good` upgrade, one that will `crash`, or a `rollback`."""
+
+    def __init__(self, directory, shape, action):
+        self.directory = directory
+        self.shape = shape
+        self.action = action
+        shop = shop_of(shape, directory / "template", database="/srv/data")
+        put(shop.layout.database, FIRST)
+        shop.lay(RELEASES[FIRST] | OWN)
+        shop.publish(FIRST, RELEASES[FIRST])
+        self.plan = shop.stage_release(SECOND, RELEASES[SECOND], action)
+        if action == "rollback":
+            run_attempt(shop, self.plan)
+            put(shop.layout.database, SECOND)
+            self.plan = planning.rollback(shop, "back", SECOND, FIRST)
+
+    def run(self, fail_at=None, number=0):
+        """Run the attempt on a copy of the host. Return that, and the result unless the attempt could not begin."""
+        root = self.directory / "host"
+        shutil.rmtree(root, ignore_errors=True)
+        shutil.copytree(self.directory / "template", root, symlinks=True)
+        shop = shop_of(self.shape, root, FailingFiles(), database="/srv/data")
+        shop.memory.on_crash = lambda: put(shop.layout.database, "ruined")
+        shop.files.fail_at = fail_at
+        shop.files.number = number
+        attempt = executor_of(shop, attempt_key(self.plan.uid, 0), Record(plan=self.plan))
+        with contextlib.suppress(OSError):  # keadm prints it, and exits.
+            finish(shop, attempt)
+        return shop, attempt.record.result
+
+    def assert_whole(self, shop, version):
+        files = {path: text for path, text in shop.contents().items() if "/." not in f"/{path}"}
+        assert files == RELEASES[version] | OWN
+        assert shop.installed() == shop.memory.running == version
+        assert shop.layout.database.read_text() == (version if self.action == "rollback" else FIRST)
+
+    def judge(self, shop, result):
+        def is_among(patterns):
+            return any(fnmatchcase(str(shop.files.broken), f"{shop.layout.root}/{pattern}") for pattern in patterns)
+
+        is_needed = is_among(PROTECTING) or (is_among(RESTORED) and not is_among(NOT_RESTORED))
+        if result is None or result.ok:
+            version = result.to_version if result else self.plan.from_version
+            self.assert_whole(shop, version)
+            if self.action == "rollback" and version != FIRST:
+                assert is_needed or is_among(WAY_BACK), "the rollback was given up without need"
+                assert result is None or result.reason
+            return
+        assert is_needed, "the rollback has failed without need"
+        assert result.to_version == shop.installed()
+        if self.action == "good":  # Only a path that was changed before it broke has anything to be restored.
+            changed = [path for _, path in shop.files.changes[: shop.files.fail_at]]
+            assert any(shop.files.broken in (path, path.parent) for path in changed), "the failed step was needed"
+        shop.files.broken = None
+        finish_interrupted(shop)
+        assert shop.roll_back().ok
+        self.assert_whole(shop, FIRST)
+
+
+def sweep(case, number, is_chosen):
+    changes = case.run()[0].files.changes
+    steps = [step for step, change in enumerate(changes) if is_chosen(*change)]
+    failures = []
+    for step in steps:
+        shop, result = case.run(step, number)
+        try:
+            case.judge(shop, result)
+        except AssertionError as error:
+            failures.append(f"from {step}, {changes[step]}: {result}: {error}")
+    assert steps
+    assert not failures, "\n".join(failures)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("shape", "action"), [("directory", "good"), ("link", "crash"), ("companions", "rollback")])
+def test_any_rename_may_fail(tmp_path, shape, action):
+    def is_chosen(operation, path):
+        return operation == "rename" and path.parent.name != "records"
+
+    sweep(Case(tmp_path, shape, action), errno.EXDEV, is_chosen)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("action", ["good", "crash", "rollback"])
+@pytest.mark.parametrize("number", ERRORS, ids=errno.errorcode.get)
+def test_any_change_may_fail(tmp_path, shape, action, number):
+    sweep(Case(tmp_path, shape, action), number, lambda *_: True)
+
+
+def test_failed_swap_is_taken_back_without_a_copy(tmp_path):
+    case = Case(tmp_path, "directory", "good")
+    shop, _ = case.run()
+    step = shop.files.changes.index(("rename", shop.top / "page"))
+
+    shop, result = case.run(step, errno.EPERM)
+
+    assert result.code == "RolledBack"
+    case.assert_whole(shop, FIRST)
+    assert not [
+        path for operation, path in shop.files.changes[step:] if operation == "copy" and shop.top in path.parents
+    ]
+    assert last_notes(shop) == []
