@@ -12,7 +12,7 @@ from modules.upgrader.config import Hook, Hooks
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.fakes.memory_host import FILE, MemoryHost
 from tests.support.fakes.peers import alone
-from tests.support.upgrader.booting import reboot_job
+from tests.support.upgrader.booting import reboot_job, run
 from tests.support.upgrader.driver import CRASHING, UID, after_exit, done, run_step, upgrader
 
 NOTE = (Hook(run=("sh", "-c", "echo $UPGRADE_HOOK >> {root}/ran")),)
@@ -85,3 +85,17 @@ def test_host_without_an_answer_is_not_rebooted(tmp_path):
 
     assert ran(host) == ["beforeStop", "afterRollback"]
     assert "reboot" not in host.disk.steps
+
+
+@pytest.mark.parametrize("refusal", ["", "etcd needs it"])
+def test_upgrade_asks_again_before_its_reboot(tmp_path, monkeypatch, refusal):
+    host = MemoryHost(tmp_path, target=replace(FILE, reboot="Always"))
+    write_request(host.files, host.layout, replace(request_of(host.record().plan, host.config), stop_lease_wait=55.0))
+    answers = (StopLease(job="", uid="", attempt=0, stop_id="", refusal=text) for text in ("", refusal))
+    monkeypatch.setattr("modules.upgrader.attempt.stop_lease._ask", lambda *_: next(answers))
+    monkeypatch.setattr("modules.upgrader.host.system.reboots.max_wait", lambda _: 0)
+
+    result = run(host)
+
+    assert result.code == ("RolledBack" if refusal else "")
+    assert ("reboot" in host.disk.steps) == (not refusal)
