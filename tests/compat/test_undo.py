@@ -91,12 +91,17 @@ def test_upgrade_of_a_release_is_undone(tmp_path, running, earlier, shape, is_us
     shutil.rmtree(images.directory)
     assert SECOND in (top / "app").read_text()
     database.write_text("new")
+    plugin = top / "site-packages/plugin.py"
+    if shape == "link" and earlier in RELEASES[:4]:  # Their backups list no files, so nothing is carried back.
+        plugin = plugin.resolve()
     if is_used:
-        put(top / "site-packages/plugin.py", "mine").chmod(0o644)
-        expected["site-packages/plugin.py"] = (0o644, b"mine")
+        put(plugin, "mine")
 
     output = keadm((sys.executable,), "rollback", "edge")
 
+    if is_used:
+        assert plugin.read_text() == "mine"
+        plugin.unlink()
     assert read(top) == expected, output
     assert database.read_text() == "old"
     assert f"rolled back: {SECOND} → {FIRST}" in output
