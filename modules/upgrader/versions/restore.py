@@ -30,6 +30,7 @@ from modules.upgrader.host.backups.units import enable_as, misplaced_unit
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.aside import Aside, next_directory
+from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import escaped, shown, unescaped
 from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.host.program.keadm import sweep_keadm
@@ -241,7 +242,9 @@ class Restore(Part):
             self._carry_back(linked)
         self.record = self.record.with_section(VersionSection, restored_version=self.plan.backup, left_tree="")
         self.attempt.save_if_possible()
-        if not self._outgoing.is_unswapped:
+        # As long as files of the outgoing release remain, the next rollback needs its record.
+        remaining = (path for path in self._planner.trees.expendable() if is_within(path, self._planner.refusals))
+        if not (self._outgoing.is_unswapped or (self._planner.refusals and any(remaining))):
             with contextlib.suppress(OSError):  # On a full disk, the record is found in the backup.
                 records.restore(self.files, self.layout, self._path)
 

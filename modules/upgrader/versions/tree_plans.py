@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.api.remarks.codes import Remark
+from beehive.api.version import same
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.remarks import describe
 from modules.upgrader.host.application.rollback import Edits, SavedTree, TreeRollback
@@ -28,6 +29,16 @@ class Outgoing(NamedTuple):
     keeps_data: bool = False
 
 
+def _record_of(layout: Layout, outgoing: Outgoing, backup: Path) -> records.ReleaseRecord | None:
+    """Return the outgoing record. After an incomplete rollback, it also has what the failed release has added."""
+    record = records.of_version(layout, outgoing.version)
+    if record and same(outgoing.version, backup.name) and (last := records.load(layout.releases / records.INSTALLED)):
+        for key in record.trees.keys() & last.trees.keys():
+            if not last.trees[key].is_found:
+                record.trees[key].contents = last.trees[key].contents | record.trees[key].contents
+    return record
+
+
 class TreePlans:
     """What a restore of the saved set in `directory` does in the target's trees. Raises RejectedError or OSError."""
 
@@ -35,7 +46,7 @@ class TreePlans:
         self.plans: list[TreeRollback] = []
         self._untouched: list[str] = []
         places = places_of(layout)
-        record = records.of_version(layout, outgoing.version) if places else None
+        record = _record_of(layout, outgoing, directory) if places else None
         for place in places:
             top = self._saved_top(layout, disk, listing, place)
             if top is None:

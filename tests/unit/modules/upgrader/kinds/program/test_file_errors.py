@@ -145,3 +145,15 @@ def test_failed_swap_is_taken_back_without_a_copy(tmp_path):
         path for operation, path in shop.files.changes[step:] if operation == "copy" and shop.top in path.parents
     ]
     assert last_notes(shop) == []
+
+
+def test_advised_rollback_removes_what_the_failed_one_had_to_leave(tmp_path, monkeypatch):
+    case = Case(tmp_path, "directory", "crash")
+    with monkeypatch.context() as patch:
+        patch.setattr("os.access", lambda path, _mode: not str(path).endswith("/added"))
+        shop, result = case.run()
+    assert result.code == "RollbackFailed"
+
+    assert shop.roll_back().ok
+
+    case.assert_whole(shop, FIRST)
