@@ -9,6 +9,7 @@ import os
 
 import pytest
 
+from modules.upgrader.pods.desired import read_labels
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
 from tests.support.cluster.shop import Shop
@@ -20,6 +21,7 @@ CASES = int(os.environ.get("BEEHIVE_CASES", "10"))
 CANARY = "edge-7"
 OTHER = "edge-8"
 FILE = "/etc/kubeedge/config/edgecore.yaml"
+DATABASE = "/var/lib/kubeedge/edgecore.db"
 QUICK = "upgrader: {targets: {edgecore: {soak: 3s}}, probing: {timeout: 45s}}"
 FORGETFUL = f"""#!/bin/sh
 if grep -qa gitVersion={NEW} /usr/local/bin/edgecore; then node=edge-0; else node={CANARY}; fi
@@ -170,6 +172,20 @@ def test_containers_keep_running_while_edgecore_starts_slowly(cluster, beehive, 
             assert edge.type("pgrep -of 'httpd -p 808[0]'") == server
     assert "beehive" not in edge.type("iptables -S; ip6tables -S")
     shop.require_working()
+
+
+def test_pod_whose_node_has_lost_its_label_is_not_ended_by_a_restart(cluster, beehive, edge, shop):
+    cluster.api.kubectl("label", "node", CANARY, "has=till")
+    wait_until(lambda: "has" in (read_labels(edge.machine.path(DATABASE)) or {}), "EdgeCore sees the label", 90)
+    shop.recreate(nodeSelector={"has": "till"})
+    cluster.api.kubectl("label", "node", CANARY, "has-")
+    wait_until(lambda: "has" not in read_labels(edge.machine.path(DATABASE)), "EdgeCore sees its removal", 90)
+
+    entry = configure(cluster, beehive, "unlabelled", "modules.edgeHub.projectID=unlabelled")
+
+    assert "would end Pod default/shop" in entry["reason"]
+    shop.require_working()
+    shop.recreate()
 
 
 def test_settings_that_would_evict_pods_or_lose_the_cloud_do_not_stay(cluster, beehive, edge, shop):

@@ -31,7 +31,7 @@ class Shop:
     def _apply(self, kind: str, **fields: object) -> None:
         self._api.apply({"apiVersion": "v1", "kind": kind, "metadata": {"name": "shop"}, **fields})
 
-    def recreate(self) -> None:
+    def recreate(self, **fields: object) -> None:
         """Replace the Pod with a new one, and wait until that has taken a dozen orders and so runs steadily."""
         self._api.kubectl("delete", "pod", "shop", "--ignore-not-found", "--timeout=240s")
         volumes = [
@@ -42,7 +42,7 @@ class Shop:
         mounts = [{"name": volume["name"], "mountPath": f"/{volume['name']}"} for volume in volumes]
         containers = [{"name": "till", "image": _IMAGE, "volumeMounts": mounts}]
         spec = {"nodeName": self._node.name, "hostNetwork": True, "containers": containers, "volumes": volumes}
-        self._apply("Pod", spec=spec)
+        self._apply("Pod", spec=spec | fields)
         wait_until(lambda: self._count_orders() >= 12, "the Pod takes orders", 240, pause=1)
         self._first = self._read("data/first")
 
