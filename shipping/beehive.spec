@@ -3,6 +3,7 @@
 import json
 import os
 import platform
+import py_compile
 import re
 from pathlib import Path
 
@@ -31,6 +32,11 @@ analysis = Analysis(  # noqa: F821
 )
 # rich and Markdown import Pygments, whose hook collects 1.5 MB of lexers. Beehive highlights no code.
 modules = [entry for entry in analysis.pure if not re.fullmatch(r"pygments\.lexers\.(?!_mapping$).+", entry[0])]
+# At every start, PyInstaller imports ctypes to let it find bundled libraries, which Beehive does not need. Since Python
+# 3.14 that import needs executable memory, and so fails in the sandbox in which an agent asks a release for its version.
+ctypes_hook = Path(workpath, "pyimod03_ctypes.py")  # noqa: F821
+ctypes_hook.write_text("def install(): pass\n")
+empty_hook = py_compile.compile(ctypes_hook, f"{ctypes_hook}c", ctypes_hook.name, doraise=True)
 path = os.environ["PATH"]
 result = {"modules": [source for _, source, _ in modules], "executables": {}}
 for target in order["targets"]:
@@ -49,6 +55,9 @@ for target in order["targets"]:
     ]
     os.environ["PATH"] = f"{target['binutils']}:{path}"
     pyz = PYZ(analysis.pure, name=f"{workpath}/{target['machine']}.pyz")  # noqa: F821
+    pyz.dependencies = [
+        (name, empty_hook if name == ctypes_hook.stem else source, kind) for name, source, kind in pyz.dependencies
+    ]
     made = Executable(pyz, analysis.scripts, name=target["machine"], exclude_binaries=True, contents_directory="lib")
     result["executables"][target["machine"]] = made.name
     result["files"] = [*analysis.binaries, *pyz.dependencies, *analysis.datas]
