@@ -71,10 +71,9 @@ def an_old_knot() -> "weakref.ref[Knot]":
 
 
 async def make_much() -> None:
-    """Run twenty collections of the young generations."""
-    for _ in range(20):
-        gc.collect(1)
-        await asyncio.sleep(0)
+    """Allocate many objects, and keep them until a young collection has examined them."""
+    survivors = [[] for _ in range(400_000)]
+    await until(lambda: gc.get_count()[0] < len(survivors) / 10)
 
 
 async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: contextlib.ExitStack) -> None:
