@@ -23,6 +23,7 @@ def test_systemd_passes_the_service_manager_contract(forge: HostFactory) -> None
             "-q",
             "-p",
             "no:cacheprovider",
+            "--noconftest",  # Its plug-ins need the whole source tree.
             "--import-mode=importlib",
             "--rootdir=/opt/beehive",
             "-o",

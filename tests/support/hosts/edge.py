@@ -79,7 +79,6 @@ def code(directory: Path) -> Path:
             REPOSITORY / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "programs", "test_*")
         )
     shutil.copy(REPOSITORY / "pyproject.toml", directory)  # The tests read the version from it.
-    shutil.copy(REPOSITORY / ".gitignore", directory)  # The plug-ins of pytest read it.
     metadata = directory / f"beehive-{VERSION}.dist-info/METADATA"  # Beehive reads it from there.
     metadata.parent.mkdir()
     metadata.write_text(f"Metadata-Version: 2.1\nName: beehive\nVersion: {VERSION}\n")
