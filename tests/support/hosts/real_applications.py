@@ -8,7 +8,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
@@ -51,7 +50,7 @@ def show_version():
     return "VERSION" if version("flask") == "FLASK" else "the libraries are those of another release"
 """
 _FLASK_OF_RELEASE = {"1.0.0": "3.0.3", "1.1.0": "3.1.2"}
-_LIBRARIES = "gunicorn==23.0.0 werkzeug==3.1.3 jinja2==3.1.6 markupsafe==3.0.2 itsdangerous==2.2.0 click==8.1.8"
+_LIBRARIES = "gunicorn==23.0.0 werkzeug==3.1.3 jinja2==3.1.6 markupsafe==3.0.3 itsdangerous==2.2.0 click==8.1.8"
 
 
 class FlaskApplication(RealService):
@@ -61,7 +60,7 @@ class FlaskApplication(RealService):
         """Return a directory with the wheels of both releases."""
 
         def download(directory):
-            pip = (sys.executable, "-m", "pip", "--python", python.installation() / "bin/python3", "download", "-q")
+            pip = (python.installation() / "bin/python3", "-m", "pip", "download", "-q")
             for flask in _FLASK_OF_RELEASE.values():
                 wanted = (f"flask=={flask}", "blinker==1.9.0", "packaging==25.0", *_LIBRARIES.split())
                 subprocess.run([*pip, "--no-deps", "--dest", directory, *wanted], check=True)
@@ -81,7 +80,16 @@ class FlaskApplication(RealService):
         """Make the environment away from its installed path, as on a build machine that has the hosts' Python."""
         environment = directory / "venv"
         subprocess.run([python.installation() / "bin/python3", "-m", "venv", "--without-pip", environment], check=True)
-        pip = (sys.executable, "-m", "pip", "--python", environment / "bin/python", "install", "-q", "--no-index")
+        pip = (
+            python.installation() / "bin/python3",
+            "-m",
+            "pip",
+            "--python",
+            environment / "bin/python",
+            "install",
+            "-q",
+            "--no-index",
+        )
         subprocess.run([*pip, "-f", self.prefix(""), "-r", directory / "requirements.txt"], check=True)
         use_python_of_hosts(environment)
 
@@ -202,7 +210,7 @@ class Datasette(PythonApplication):
     """A virtual environment, into which the user has installed a plug-in for logins."""
 
     def _installed(self, name, *wanted):
-        pip = (sys.executable, "-m", "pip", "--python", python.installation() / "bin/python3", "install", "--quiet")
+        pip = (python.installation() / "bin/python3", "-m", "pip", "install", "--quiet")
         return shipped.cached(name, lambda to: subprocess.run([*pip, "--no-compile", *wanted, "-t", to], check=True))
 
     def prefix(self, version):
@@ -455,7 +463,7 @@ APPLICATIONS = (
     ),
     Datasette(
         name="datasette",
-        versions=("0.64.8", "0.65.1"),
+        versions=("0.65.2", "0.65.3"),
         programs=("bin/datasette",),
         unit="User=datasette\nWorkingDirectory=/var/lib/datasette\n"
         "ExecStart=/opt/datasette/bin/datasette serve notes.db --port 8001",
