@@ -61,8 +61,10 @@ help:
 	@$(INSTALL) --no-deps --no-build-isolation -e . >&2
 	@touch $@
 
-.venv/.test: tests/requirements.lock .venv/.runtime
+# The servers are downloaded while pip installs Beehive. If that download fails, the tests' own attempt says why.
+.venv/.test: tests/requirements.lock requirements.lock pyproject.toml | .venv/.made
 	@$(INSTALL) --no-deps --require-hashes -r tests/requirements.lock >&2
+	@$(if $(TIERS),,$(BIN)/python -m tests.support.servers.build --main 2>/dev/null &) $(MAKE) -s .venv/.runtime && wait
 	@touch $@
 
 .venv/.dev: requirements-dev.lock pyproject.toml | .venv/.made
