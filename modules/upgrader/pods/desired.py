@@ -14,6 +14,7 @@ import msgspec
 from beehive.documents import read_yaml
 from beehive.errors import RejectedError
 from beehive.files import read_bytes
+from modules.upgrader.host.discovery import setting
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.database import is_database
 from modules.upgrader.host.program.version_probe import sealed_file
@@ -38,12 +39,17 @@ def _read_rows(database: Path, kind: str) -> list[str | bytes] | None:
         return None
 
 
-def read_labels(database: Path) -> dict[str, str] | None:
-    """Return the labels of the one Node in EdgeCore's database."""
-    with contextlib.suppress(msgspec.MsgspecError, ValueError, LookupError, TypeError):
+def read_node(database: Path) -> dict[str, Any]:
+    """Return the one Node in EdgeCore's database. It is empty if it is unknown."""
+    with contextlib.suppress(msgspec.MsgspecError, ValueError, TypeError):
         (row,) = _read_rows(database, "node") or []
-        return dict(msgspec.json.decode(row)["metadata"]["labels"])
-    return None
+        return dict(msgspec.json.decode(row))
+    return {}
+
+
+def read_labels(database: Path) -> dict[str, str] | None:
+    """Return that Node's labels. Every Node has some."""
+    return setting(read_node(database), "metadata.labels", {}) or None
 
 
 def read_database(database: Path, directory: Path) -> list[Pod] | None:

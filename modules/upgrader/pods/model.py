@@ -59,6 +59,7 @@ class ContainerSpec(Struct, frozen=True, rename="camel"):
     restart_policy: str | None = None
     startup_probe: ContainerProbe | None = None
     readiness_probe: ContainerProbe | None = None
+    resources: object = None
 
     @property
     def seconds_to_start(self) -> int:

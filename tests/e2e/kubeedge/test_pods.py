@@ -188,6 +188,15 @@ def test_pod_whose_node_has_lost_its_label_is_not_ended_by_a_restart(cluster, be
     shop.recreate()
 
 
+def test_reservation_is_refused_only_if_the_pod_would_no_longer_fit(cluster, beehive, shop):
+    spare = 1000 * int(cluster.api.get("node", CANARY)["status"]["allocatable"]["cpu"]) - 500
+    field = "modules.edged.tailoredKubeletConfig.systemReserved.cpu"
+
+    assert "leaves less cpu" in configure(cluster, beehive, "too-much", f"{field}={spare + 1}m")["reason"]
+    assert configure(cluster, beehive, "just-enough", f"{field}={spare}m")["phase"] == "Successful"
+    shop.require_working()
+
+
 def test_settings_that_would_evict_pods_or_lose_the_cloud_do_not_stay(cluster, beehive, edge, shop):
     threshold = 'modules.edged.tailoredKubeletConfig.evictionHard["nodefs.available"]'
 

@@ -40,7 +40,9 @@ class Shop:
             {"name": "login", "secret": {"secretName": "shop"}},
         ]
         mounts = [{"name": volume["name"], "mountPath": f"/{volume['name']}"} for volume in volumes]
-        containers = [{"name": "till", "image": _IMAGE, "volumeMounts": mounts}]
+        containers = [
+            {"name": "till", "image": _IMAGE, "volumeMounts": mounts, "resources": {"requests": {"cpu": "500m"}}}
+        ]
         spec = {"nodeName": self._node.name, "hostNetwork": True, "containers": containers, "volumes": volumes}
         self._apply("Pod", spec=spec | fields)
         wait_until(lambda: self._count_orders() >= 12, "the Pod takes orders", 240, pause=1)

@@ -22,12 +22,13 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.kinds.configuration import editing, tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
-from modules.upgrader.kinds.configuration.edgecore_effects import check_evictions
+from modules.upgrader.kinds.configuration.edgecore_effects import check_evictions, check_fit
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import name_file_in_errors, program_of, read, rules_of
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 from modules.upgrader.kinds.configuration.running import Running, observe
+from modules.upgrader.pods.desired import read_node
 from modules.upgrader.pods.witness import Witness
 from modules.upgrader.redaction import parts_of
 
@@ -76,7 +77,10 @@ def check_start(host: Host, config: ConfigPlan, edit: Edit) -> list[str]:
     """Require that EdgeCore would start with the edited file. The present one may be invalid if the job corrects it."""
     witness = Witness(host)
     if witness.is_edgecore and not (config.restores or host.layout.is_simulated):
-        check_evictions(tree.load(edit.before), tree.load(edit.after), witness.ask_kubelet("/stats/summary", object))
+        before, after = tree.load(edit.before), tree.load(edit.after)
+        check_evictions(before, after, witness.ask_kubelet("/stats/summary", object))
+        if host.layout.database:
+            check_fit(before, after, read_node(host.layout.database), witness.desired().assigned or ())
     return edgecore_start.check_installed(host, edit.after, set[str]().union(*map(parts_of, config.fields.values())))
 
 
