@@ -67,6 +67,8 @@ class Concern(Struct, frozen=True):
     text: str
     since: float = 0.0
     """When an observer first reported it, in seconds since the epoch, or 0 if that is unknown."""
+    is_doubt: bool = False
+    """Whether the member is still a healthy voter by its condition, and only the gate does not count it."""
 
 
 class EtcdState(Struct, frozen=True, kw_only=True):

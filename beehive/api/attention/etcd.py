@@ -11,11 +11,16 @@ from beehive.text import one_line
 _STATUS = "beehive etcd status"
 _RESTART_SECONDS = 300.0
 """The time in which a server or an observer that somebody has restarted is usually back."""
+_SETTLING_SECONDS = 60.0
+"""The time for which the other voters may still show the heartbeats that a restarted member has left out."""
 _USUAL_FOR_A_WHILE = (ConcernCode.LEARNER, ConcernCode.REMOVAL)
 _SUMMARIES_AND_REMEDIES = {
     Topic.ETCD_UNHEALTHY: ("is not healthy", "repair the cause; for a server that is lost, use beehive etcd remove"),
     Topic.ETCD_UNKNOWN: ("is in an unknown state", "check the observers, or run the command with --direct on a server"),
-    Topic.ETCD_SPACE: ("is running out of space", "defragment one member at a time, or raise --quota-backend-bytes"),
+    Topic.ETCD_SPACE: (
+        "is running out of space",
+        "defragment one member at a time, or raise --quota-backend-bytes; if it was full, run: etcdctl alarm disarm",
+    ),
     Topic.ETCD_CERTIFICATE: (
         "needs a new certificate",
         "on each server, run: kubeadm certs renew all, or restart K3s or RKE2",
@@ -49,6 +54,8 @@ def judge(state: EtcdState, nodes: Mapping[str, Node], now: float) -> Iterator[P
 def _is_explained(concern: Concern, turn: Turn | None, now: float) -> bool:
     if concern.code in _USUAL_FOR_A_WHILE:
         return not concern.since or now < concern.since + PATIENCE
+    if concern.is_doubt and now < concern.since + _SETTLING_SECONDS:
+        return True
     if concern.code != ConcernCode.UNHEALTHY or turn is None:
         return False
     return turn.is_assigned and turn.node == concern.name and concern.since >= parse_time(turn.since)

@@ -55,7 +55,7 @@ def _of_member(row: MemberLine) -> Iterator[Concern]:
     elif row.is_unjoined_node():
         yield Concern(ConcernCode.UNHEALTHY, name, "it is not a member; join it again, or delete its Node")
     elif row.is_doubtful or row.status != "True":
-        yield Concern(ConcernCode.UNHEALTHY, name, row.why)
+        yield Concern(ConcernCode.UNHEALTHY, name, row.why, is_doubt=row.status == "True")
     if row.db_size and row.quota and row.db_size >= _QUOTA_WARNING * row.quota:
         text = f"its database uses {100 * row.db_size // row.quota} % of its quota of {row.quota / 1e6:,.0f} MB"
         yield Concern(ConcernCode.SPACE, name, text)

@@ -78,6 +78,18 @@ def test_database_near_its_quota_warns_and_closes_no_gate(size, quota, warns):
     assert report.critical_nodes == ()
 
 
+def test_voter_that_has_missed_heartbeats_needs_a_person_only_if_that_lasts():
+    def doubtful(now):
+        report = report_of(now=now)
+        first, *others = report.members
+        return replace(report, members=(replace(first, is_doubtful=True, why="it misses heartbeats"), *others))
+
+    after_a_restart = dated(doubtful(NOW), None)
+
+    assert topics(after_a_restart) == []
+    assert topics(dated(doubtful(NOW + 60), after_a_restart), now=NOW + 60) == ["EtcdUnhealthy"]
+
+
 def test_certificate_stays_a_problem_when_the_report_becomes_stale():
     report = replace(report_of(), warnings=("the peer certificate of m-1 expires in two days",))
 
