@@ -133,6 +133,9 @@ def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJ
     """Merge a report that `_applies_after_success` has accepted. One that is not final means that a rollback runs."""
     flow = flow_of(report.results, kind_of(job))
     if report.final:
+        if report.revision == 0 and entry.reason_code in (codes.ROLLBACK_REQUESTED, codes.ROLLING_BACK):
+            # Unlike the agent, keadm does not know why the rollback was requested.
+            report = replace(report, reason="; ".join(filter(None, (entry.reason, report.reason))))
         return replace(_apply_final_report(entry, report, flow, job), revision=max(entry.revision, report.revision))
     return replace(
         entry,

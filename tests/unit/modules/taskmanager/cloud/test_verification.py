@@ -234,6 +234,7 @@ async def test_keadm_posts_do_not_disturb_the_verification_but_end_the_rollback(
         await cluster.deliver("a", success(0, uid=UID), ticket=2)
         await cluster.deliver("a", rolled_back(0, uid=UID), ticket=3)
         await reach(cluster, "Failure/RolledBack")
+        assert cluster.entry("a").reason.startswith("verification failed"), "keadm does not know why it was asked"
         await succeed(cluster)
         assert state(cluster) == "Failure/RolledBack"
 
