@@ -18,6 +18,7 @@ _HEARTBEAT = "modules.edgeHub.heartbeat"
 _KEEPALIVE = 30
 """CloudCore's default for the seconds after which it closes a connection without a heartbeat."""
 _WATCH_SECONDS = 120
+_EVICTION_FIELDS = ("evictionHard", "evictionSoft")
 _SIGNALS = {
     "nodefs.available": ("fs", "availableBytes", "capacityBytes"),
     "nodefs.inodesFree": ("fs", "inodesFree", "inodes"),
@@ -29,9 +30,15 @@ _SIGNALS = {
 _QUANTITY = re.compile(r"(?P<number>\d++(?:\.\d++)?)(?P<unit>%|[mkMGT]|[KMGT]i|)")
 
 
+def changes_evictions(before: Tree, after: Tree) -> bool:
+    """Return whether a threshold changes. Only then need the kubelet collect its statistics."""
+    paths = (f"{_KUBELET}.{field}" for field in _EVICTION_FIELDS)
+    return any(setting(before, path, {}) != setting(after, path, {}) for path in paths)
+
+
 def check_evictions(before: Tree, after: Tree, summary: Any) -> None:
     """Raise RejectedError if a new threshold would evict Pods at once, which no rollback could take back."""
-    for field in ("evictionHard", "evictionSoft"):
+    for field in _EVICTION_FIELDS:
         path = f"{_KUBELET}.{field}"
         for signal, (section, *names) in _SIGNALS.items():
             free, *parts = (setting(summary, f"node.{section}.{name}", -1) for name in names)

@@ -22,7 +22,7 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.kinds.configuration import editing, tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
-from modules.upgrader.kinds.configuration.edgecore_effects import check_evictions, check_fit
+from modules.upgrader.kinds.configuration.edgecore_effects import changes_evictions, check_evictions, check_fit
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import name_file_in_errors, program_of, read, rules_of
@@ -78,7 +78,8 @@ def check_start(host: Host, config: ConfigPlan, edit: Edit) -> list[str]:
     witness = Witness(host)
     if witness.is_edgecore and not (config.restores or host.layout.is_simulated):
         before, after = tree.load(edit.before), tree.load(edit.after)
-        check_evictions(before, after, witness.ask_kubelet("/stats/summary", object))
+        if changes_evictions(before, after):
+            check_evictions(before, after, witness.ask_kubelet("/stats/summary", object))
         if host.layout.database:
             check_fit(before, after, read_node(host.layout.database), witness.desired().assigned or ())
     return edgecore_start.check_installed(host, edit.after, set[str]().union(*map(parts_of, config.fields.values())))

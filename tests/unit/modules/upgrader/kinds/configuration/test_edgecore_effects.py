@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.errors import RejectedError
-from modules.upgrader.kinds.configuration.edgecore_effects import check_evictions, check_fit
+from modules.upgrader.kinds.configuration.edgecore_effects import changes_evictions, check_evictions, check_fit
 from tests.support.upgrader.pods import described
 
 A_QUARTER_FREE = {"node": {"memory": {"availableBytes": 2**30, "workingSetBytes": 3 * 2**30}}}
@@ -19,6 +19,12 @@ def test_threshold_is_refused_only_above_what_is_free(harmless, harmful):
 
     with pytest.raises(RejectedError, match=r"memory\.available is 25%"):
         check_evictions({}, with_threshold(harmful), A_QUARTER_FREE)
+
+
+def test_statistics_are_needed_only_for_a_changed_threshold():
+    assert changes_evictions({}, with_threshold("5%"))
+    assert changes_evictions(with_threshold("4%"), with_threshold("5%"))
+    assert not changes_evictions(with_threshold("5%"), with_threshold("5%") | {"kind": "EdgeCore"})
 
 
 def test_host_that_evicts_already_can_still_be_configured():
