@@ -134,7 +134,7 @@ def _judge(old: Container, new: Container | None, wanted: Pod | None, settle: fl
 
 
 def _has_finished(container: Container, wanted: Pod) -> bool:
-    """Return whether the container has exited for good. The Pod's phase shows that only once the cloud has heard it."""
+    """Return whether the container has exited and will not restart. The Pod's phase shows that only later."""
     if container.exit_code is None or wanted.status.reason:
         return False
     policy = wanted.spec.restart_policy

@@ -1,4 +1,4 @@
-"""A disk on which one path stops accepting changes, at a chosen step and for good."""
+"""A disk on which one path permanently stops accepting changes at a chosen step."""
 
 import os
 

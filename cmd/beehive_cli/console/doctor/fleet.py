@@ -179,8 +179,8 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
         if (why := why_not_ready(pod))
     ]
 
-    namespace, _, name = config.report.partition("/")
-    stored = await cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}") if name else None
+    _, _, name = config.report.partition("/")
+    stored = await cluster.get(etcd_report.path_of(config.report)) if name else None
     turn = decode_turn(((stored or {}).get("data") or {}).get(TURN_KEY, ""))
     findings += _of_problems(check, None, turn, cluster.now)
     try:

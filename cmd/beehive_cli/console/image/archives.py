@@ -14,6 +14,7 @@ from typing import IO
 
 from beehive.errors import RejectedError
 from modules.clients.images.request import Limits
+from modules.upgrader.host.interface import libraries
 
 _SUFFIXES = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".zip")
 _ERRORS = (OSError, EOFError, KeyError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError)
@@ -128,7 +129,7 @@ def _write(path: Path, mode: int, content: IO[bytes]) -> None:
         file.write(head)
         shutil.copyfileobj(content, file)
     # Many modules begin like scripts. npm and pip have set the modes with which the hosts have them.
-    has_right_mode = mode and not {"node_modules", "site-packages"}.isdisjoint(path.parts)
+    has_right_mode = mode and not {libraries.OF_NPM, libraries.OF_PIP}.isdisjoint(path.parts)
     is_program = mode & 0o111 or (head.startswith((b"\x7fELF", b"#!")) and not has_right_mode)
     path.chmod(_mode_for(mode or 0o644, is_program=bool(is_program)))  # A zip may have no modes.
 
