@@ -48,6 +48,8 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     shown: bool = False
     """Whether the Node showed that version at the end. If so, any other version that it shows later is a change."""
     ended: str = ""
+    readiness: str = ""
+    """The Node's `readiness_stamp` at the end, if the attempt has failed or the Node did not have to be Ready."""
     retries: int = 0
     """How many attempts before this one have met a temporary fault."""
 

@@ -105,6 +105,11 @@ def ready_changed_at(node: Node) -> str:
     )
 
 
+def readiness_stamp(node: Node) -> str:
+    """Return a text that changes whenever the Node's readiness does. Its time may be from a host's wrong clock."""
+    return f"{is_ready(node)} {ready_changed_at(node)}"
+
+
 def version_of(node: Node) -> str:
     """Return the agent's version from the kubelet version, such as `v1.22.0` from `v1.30.4-kubeedge-v1.22.0`."""
     return agent_version(node.status.node_info.kubelet_version)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from beehive.api.health import ANSWER_INTERVAL
 from beehive.api.inventory import Health
-from beehive.api.node import Node, is_ready, ready_changed_at
+from beehive.api.node import Node, is_ready, readiness_stamp
 from beehive.api.noderollout import ReadyMark
 from beehive.api.skew import is_control_plane
 from beehive.environment import parse_time
@@ -69,7 +69,7 @@ def mark_nodes(
     """Date the changes since the last pass. Of a Node without room in the status, only a present lapse is found."""
     marks = {}
     for node in (*islice(soaking, _MAX_MARKED), *unchanged):
-        stamp = f"{is_ready(node)} {ready_changed_at(node)}"
+        stamp = readiness_stamp(node)
         before = (stored or {}).get(node.metadata.name, ReadyMark(stamp=stamp))
         marks[node.metadata.name] = before if before.stamp == stamp else ReadyMark(stamp=stamp, seen_at=int(now))
     return Marks(marks, unchanged)

@@ -18,7 +18,7 @@ from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import Installation
 from beehive.api.inventory import inventory_of, running_version
-from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
+from beehive.api.node import Node, hold_of, is_ready, readiness_stamp, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.presence import Presence
@@ -535,5 +535,9 @@ def _has_recovered(seen: ObservedNode, record: Installation) -> bool:
     if not is_ready(seen.node):
         return False
     # If the version already ran when the attempt failed, the Node must have become Ready after that.
-    failed_on_version = same(record.runs, record.version)
-    return not failed_on_version or ready_changed_at(seen.node) > record.ended
+    if not same(record.runs, record.version):
+        return True
+    if record.readiness:
+        return record.readiness != readiness_stamp(seen.node)
+    # The uncordon has yet to record the readiness, or a release up to 0.7.0 has written the record.
+    return not seen.has_cordon and ready_changed_at(seen.node) > record.ended

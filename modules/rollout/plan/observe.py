@@ -85,6 +85,10 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """Until when they cannot change through time alone."""
 
     @property
+    def has_cordon(self) -> bool:
+        return CORDON in (self.node.metadata.annotations or {})
+
+    @property
     def is_soaking(self) -> bool:
         """Whether the time that passes now shows anything about the release on this host."""
         return self.presence is Presence.PRESENT and not (self.health and self.health.is_stopped)

@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
-from beehive.api.node import is_ready, ready_changed_at
+from beehive.api.node import readiness_stamp
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import canonical
@@ -49,6 +49,7 @@ from modules.rollout.plan.next_job import (
     wait_for_jobs,
     wait_with_cause,
 )
+from modules.rollout.plan.observe import ObservedNode
 from modules.rollout.plan.verdicts import Finding
 
 _UNPROVEN = (OFFLINE, FAILED, CHANGED, SILENT, RETRYING)
@@ -231,10 +232,14 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
         repaired = set(snapshot.status.repairs or ())
         in_scope = _find_in_scope(snapshot, share.stage, UPDATED)
         names = [name for name in in_scope if not (name in repaired and snapshot.nodes[name].has_faulty_target)]
-    nodes = snapshot.observed.nodes
-    # A Node that has not been Ready since before the stage says nothing about the version.
-    start = row.start_time or rfc3339(snapshot.observed.now)
-    return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or upgraded
+    return [name for name in names if _has_been_ready(snapshot.nodes[name], row)] or upgraded
+
+
+def _has_been_ready(seen: ObservedNode, row: StageStatus) -> bool:
+    """Return whether the Node has been Ready since its upgrade or in this soak. If not, it says nothing."""
+    if seen.is_ready or seen.node.metadata.name in (row.ready_marks or ()):
+        return True
+    return seen.record is not None and seen.record.readiness not in ("", readiness_stamp(seen.node))
 
 
 def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:

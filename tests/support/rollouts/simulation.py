@@ -113,6 +113,8 @@ class RolloutSimulation:
         """The hosts on which an upgrade fails."""
         self.refusals: dict[str, dict[str, Any]] = {}
         """By host, the fields of the report with which it ends each attempt before it has changed anything."""
+        self.clock_errors: dict[str, float] = {}
+        """By host, how far ahead the clock is by which its kubelet dates the Node's readiness."""
         self.slow: set[str] = set()
         """The hosts that do not finish."""
         self.shows_versions = True
@@ -222,7 +224,8 @@ class RolloutSimulation:
     def _set_condition(self, name: str, kind: str, value: bool) -> None:
         node = self.nodes[name]
         others = (condition for condition in node.status.conditions if condition.type != kind)
-        conditions = (*others, NodeCondition(type=kind, status=str(value), last_transition_time=rfc3339(self.now)))
+        time = rfc3339(self.now + (self.clock_errors.get(name, 0) if kind == "Ready" else 0))
+        conditions = (*others, NodeCondition(type=kind, status=str(value), last_transition_time=time))
         self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
 
     def leave(self, name: str, *, shuts_down: bool = False) -> None:

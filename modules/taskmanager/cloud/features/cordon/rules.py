@@ -16,11 +16,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.attention.hosts import may_have_harmed
-from beehive.api.installation import SUCCEEDED, Installation
+from beehive.api.installation import FAILED, SUCCEEDED, Installation
 from beehive.api.inventory import history_key, running_version
 from beehive.api.kinds import kind_of, reference
 from beehive.api.last_change import LAST_CHANGE, LastChange
-from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
+from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, readiness_stamp, with_history
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import same
@@ -169,7 +169,7 @@ def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
     if undone and undone.rollout == record.rollout:
         record = replace(record, stage=undone.stage)
     for_other_jobs = _last_change(job, entry) if job.spec.wait_for or job.metadata.deletion_timestamp else ()
-    return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()), *for_other_jobs)
+    return (annotate(key, msgspec.json.encode(_with_node_state(record, node, job)).decode()), *for_other_jobs)
 
 
 def _last_change(job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
@@ -189,7 +189,8 @@ def _last_change(job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
     return (annotate(LAST_CHANGE, msgspec.json.encode(change).decode()),)
 
 
-def _with_shown(record: Installation, node: Node, job: NodeUpgradeJob) -> Installation:
-    """Set whether the attempt has succeeded and the Node already shows the version that the host reported."""
+def _with_node_state(record: Installation, node: Node, job: NodeUpgradeJob) -> Installation:
+    """Add whether the Node already shows the version of a success, and its readiness if a later verdict needs that."""
     is_shown = record.result == SUCCEEDED and same(running_version(node, job.spec.target), record.runs)
-    return replace(record, shown=is_shown)
+    needs_readiness = record.result == FAILED or (record.result == SUCCEEDED and job.spec.starts_not_ready())
+    return replace(record, shown=is_shown, readiness=readiness_stamp(node) if needs_readiness else "")
