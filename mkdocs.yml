@@ -4,6 +4,9 @@ theme: {name: readthedocs, highlightjs: false, navigation_depth: 2}
 extra_css: [site.css]
 hooks: [shipping/site_pages.py]
 markdown_extensions: [tables, fenced_code, {toc: {permalink: true}}]
-not_in_nav: /design/*
+not_in_nav: |
+  /design/*
+  /guides/*
+  /*.md
 strict: true
 validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn, anchors: warn}

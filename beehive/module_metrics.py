@@ -19,7 +19,7 @@ HISTOGRAM: Literal["histogram"] = "histogram"
 
 
 class Metric(Struct, frozen=True):
-    """The declaration of a metric family. docs/metrics.md is generated from these."""
+    """The declaration of a metric family. docs/reference/metrics.md is generated from these."""
 
     name: str
     """The name without the suffix of a counter (`_total`) or of a histogram's series."""

@@ -1,4 +1,4 @@
-# A Kustomize base for Kubernetes 1.30 and later, which works in any namespace; see docs/guides/production.md.
+# A Kustomize base for Kubernetes 1.30 and later, which works in any namespace; see docs/install/production.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -194,7 +194,7 @@ def prepare(tiers: Mapping[str, Tier], target: Target) -> None:
     """Install and build what the tiers need. Raise ``CannotRunError`` if that is not possible."""
     for name, tier in tiers.items():
         if unset := unset_variables(tier):
-            raise CannotRunError(f"the {name} tier needs {' and '.join(unset)}: see docs/contributing.md")
+            raise CannotRunError(f"the {name} tier needs {' and '.join(unset)}: see docs/development/contributing.md")
     servers = any(tier.servers for tier in tiers.values())
     try:
         if target is Target.TEST:

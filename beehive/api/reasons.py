@@ -1,6 +1,6 @@
 """Every reason code that a node's entry can have, with its meaning and remedy.
 
-docs/reasons.md is generated from `ReasonCode`, and `beehive job describe` prints the remedies.
+docs/reference/reasons.md is generated from `ReasonCode`, and `beehive job describe` prints the remedies.
 """
 
 from enum import StrEnum, unique

@@ -204,7 +204,7 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """Whether the attempt has ended."""
     code: str = ""
     """The reason code. In a final report it is empty for success, or a code such as `AlreadyAtVersion`, `CheckFailed`
-    or `RolledBack` (see docs/reasons.md). Otherwise it is empty, `WaitingConfirmation` or `Busy`.
+    or `RolledBack` (see docs/reference/reasons.md). Otherwise it is empty, `WaitingConfirmation` or `Busy`.
     """
     reason: str = ""
     """A human-readable message."""

@@ -22,7 +22,7 @@ _CODES: dict[type[BeehiveError], int] = {
     RuntimeFailedError: EXIT_RUNTIME,
     UnavailableError: EXIT_RUNTIME,
 }
-"""Exit codes by error type. Any other BeehiveError exits with EXIT_FAILED (docs/commands.md)."""
+"""Exit codes by error type. Any other BeehiveError exits with EXIT_FAILED (docs/reference/commands.md)."""
 
 
 def run_command(command: click.Command, arguments: Sequence[str], name: str) -> int:

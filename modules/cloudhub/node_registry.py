@@ -131,7 +131,7 @@ class NodeRegistry:
         return (
             f"KubeEdge's EdgeCore is connected to this hub as node {min(self._edgecores)}{others}. This hub cannot "
             "keep its Node Ready or run its Pods. Connect EdgeCore to CloudCore and the Beehive agent to this hub; "
-            "see docs/beside-kubeedge.md"
+            "see docs/install/beside-kubeedge.md"
         )
 
     def peer(self, node: str) -> NodeConnection | None:

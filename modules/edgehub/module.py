@@ -266,7 +266,7 @@ class EdgeHub:
         self.warning = (
             f"{self._url} is KubeEdge's CloudCore, which keeps one session per node name. This agent disconnects an "
             f"EdgeCore named {self._network.node} every 30 s. Point edgehub.servers at a Beehive cloud; "
-            "see docs/beside-kubeedge.md"
+            "see docs/install/beside-kubeedge.md"
         )
         if not logged:
             log.warning("%s", self.warning)

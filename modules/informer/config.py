@@ -52,7 +52,7 @@ class Config(ApiConfig, frozen=True, kw_only=True):
     nodes_only: bool = False
     """If true, jobs and Secrets are not read. Use it in a process that runs only `informer` and `etcdmanager`."""
     pull_secret_namespaces: tuple[str, ...] = ()
-    """The namespaces whose labelled pull Secrets an ImagePrePullJob may use; see docs/image-pulls.md."""
+    """The namespaces whose labelled pull Secrets an ImagePrePullJob may use; see docs/tasks/image-pulls.md."""
     wait_for_resources: tuple[str, ...] = ()
     """The resources that a job's `waitFor` may read, such as `[pods, cephclusters.ceph.rook.io]`. The chart value
     `waitForResources` sets it, and grants the permission."""

@@ -96,5 +96,5 @@ def warning(recent: Mapping[str, str]) -> str:
     more = f" and {len(recent) - 1} more" if len(recent) > 1 else ""
     return (
         f"{recent[name]} also writes the status of job {name}{more}; the two controllers overwrite each other, "
-        "so disable the other one (docs/beside-kubeedge.md)"
+        "so disable the other one (docs/install/beside-kubeedge.md)"
     )

@@ -33,7 +33,7 @@ def test_mentioned_settings_exist() -> None:
 
 def test_test_variables_are_not_rejected_as_settings() -> None:
     """Programs that tests start inherit the environment, and they reject unknown variables that resemble settings."""
-    papers = (TOP / "docs" / "contributing.md").read_text(encoding="utf-8")
+    papers = (TOP / "docs/development/contributing.md").read_text(encoding="utf-8")
     knobs = dict.fromkeys(re.findall(r"`(BEEHIVE_[A-Z_]+)=", papers), "5")
     assert knobs
     load(SECTIONS, Source(environment=knobs))

@@ -34,7 +34,7 @@ hub:
   # Names and addresses by which edge hosts reach the Service; they go into its certificate.
   advertise: []
   # With 0, hosts connect to the leader. Otherwise this many hubs run as their own Deployment, and hosts stay connected
-  # when the leader changes; see docs/scaling.md. The next five values apply only then.
+  # when the leader changes; see docs/tasks/scaling.md. The next five values apply only then.
   replicas: 0
   # The most nodes that one hub accepts. 0 is no limit.
   maxNodes: 15000
@@ -86,7 +86,7 @@ nats:
   # Requests and limits of each member.
   resources: { requests: { cpu: 20m, memory: 32Mi }, limits: { memory: 512Mi } }
 
-# A privileged DaemonSet that installs the agent on the hosts, joins them and delivers their settings; see docs/install.md.
+# A privileged DaemonSet that installs the agent on the hosts, joins them and delivers their settings; see docs/install/install.md.
 agent:
   # Turning it off again leaves the agents running.
   enabled: false
@@ -112,7 +112,7 @@ agent:
   # Requests and limits of each Pod. The installer itself runs on the host, outside them.
   resources: { requests: { cpu: 1m, memory: 10Mi }, limits: { memory: 64Mi } }
 
-# The hub as an image mirror for hosts that cannot or should not reach a registry; see docs/delivery.md.
+# The hub as an image mirror for hosts that cannot or should not reach a registry; see docs/tasks/delivery.md.
 mirror:
   # Serves each node the images of its own jobs. Hosts use it without a change to their settings.
   enabled: false
@@ -131,7 +131,7 @@ mirror:
   # Volume with an OCI layout, whose images are served without a registry. Every replica mounts it read-only.
   layoutVolume: {}
 
-# The Secrets that an ImagePrePullJob may name; see docs/image-pulls.md.
+# The Secrets that an ImagePrePullJob may name; see docs/tasks/image-pulls.md.
 pullSecrets:
   # Existing namespaces in which Beehive may get Secrets. It uses only those labelled beehive/pull-secret=true.
   namespaces: []
@@ -146,7 +146,7 @@ webhook:
   # How long the API server waits for each of the two webhooks, at most 10.
   timeoutSeconds: 5
 
-# A DaemonSet on the etcd Nodes that probes the members. Jobs need its verdict to upgrade those Nodes; see docs/etcd.md.
+# A DaemonSet on the etcd Nodes that probes the members. Jobs need its verdict to upgrade those Nodes; see docs/run/etcd.md.
 etcd:
   # k3s, rke2 or kubeadm. If empty, there is no DaemonSet.
   distribution: ""

@@ -1,4 +1,4 @@
-"""docs/image-pulls.md, typed word for word, with a real kubelet."""
+"""docs/tasks/image-pulls.md, typed word for word, with a real kubelet."""
 
 import pytest
 

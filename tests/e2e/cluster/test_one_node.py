@@ -80,7 +80,7 @@ def test_module_of_ones_own_runs_in_the_pod(cluster, workstation):
 
     (clone / "ours").mkdir()
     for name in ("ourbeehive.py", "Containerfile"):
-        (clone / "ours" / name).write_text(titled("../bus-api.md", name))
+        (clone / "ours" / name).write_text(titled("bus-api.md", name))
     libraries, *others = blocks("bus-api.md", "Run your module in the cluster")
     subprocess.run(
         ["sh", "-ec", libraries.replace("python3.14", f"{python.installation()}/bin/python3")], cwd=clone, check=True

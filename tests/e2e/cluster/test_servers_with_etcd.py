@@ -1,4 +1,4 @@
-"""The chart's kubeadm preset as real Pods, installed as docs/etcd.md says.
+"""The chart's kubeadm preset as real Pods, installed as docs/run/etcd.md says.
 
 Three Nodes are laid out as kubeadm's control planes: the control-plane label only, a member named after the Node, and
 certificates that only root can read. The file runs after the quick start, whose Nodes and image it reuses.

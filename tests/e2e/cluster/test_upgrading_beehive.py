@@ -1,4 +1,4 @@
-"""docs/upgrading-beehive.md, typed word for word, from a release to this source and back.
+"""docs/install/upgrading-beehive.md, typed word for word, from a release to this source and back.
 
 The release is installed from its own quick start, in a cluster of its own. A rollout is in progress throughout.
 """

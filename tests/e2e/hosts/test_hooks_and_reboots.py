@@ -169,8 +169,8 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
 def test_policy_of_the_guide_reboots_a_host_that_asks_for_it(cluster, joined, tmp_path):
     host = joined("edge-1", {"allowReboot": True})
     kubeconfig = cluster.directory / "kubeconfig"
-    (tmp_path / "reboots.yaml").write_text(titled("../reboots.md", "reboots.yaml"))
-    type_guide("../reboots.md", tmp_path, kubeconfig)
+    (tmp_path / "reboots.yaml").write_text(titled("reboots.md", "reboots.yaml"))
+    type_guide("reboots.md", tmp_path, kubeconfig)
 
     def status():
         listed = beehive("reboot-policy", "list", "-o", "json", "--kubeconfig", str(kubeconfig))

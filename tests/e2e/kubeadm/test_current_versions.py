@@ -1,4 +1,4 @@
-"""docs/kubeadm.md with the current versions of Kubernetes, one control-plane node and one worker."""
+"""docs/tasks/kubeadm.md with the current versions of Kubernetes, one control-plane node and one worker."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""docs/kubeadm.md with three control-plane nodes. The tests share one rollout, and run in this order."""
+"""docs/tasks/kubeadm.md with three control-plane nodes. The tests share one rollout, and run in this order."""
 
 import threading
 

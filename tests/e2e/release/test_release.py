@@ -1,4 +1,4 @@
-"""`make release` with a real registry, and docs/releases.md in a cluster. The tests run in this order."""
+"""`make release` with a real registry, and docs/development/releases.md in a cluster. The tests run in this order."""
 
 import json
 import re

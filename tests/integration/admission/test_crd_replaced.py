@@ -21,10 +21,10 @@ from tests.vectors import vector
 
 CHART = "configs/helm/beehive"
 DOCUMENTS = {
-    "docs/upgrading-beehive.md": ".",
+    "docs/install/upgrading-beehive.md": ".",
     f"{CHART}/templates/NOTES.txt": CHART,
-    "docs/beside-kubeedge.md": ".",
-    "docs/guides/by-hand.md": ".",
+    "docs/install/beside-kubeedge.md": ".",
+    "docs/development/by-hand.md": ".",
 }
 """Each document with the directory in which its command is typed."""
 
@@ -92,7 +92,7 @@ def test_cloud_starts_with_a_job_stored_as_v1alpha1(own_apiserver, cloud):
     wait_until(lambda: own_apiserver.request("GET", OLD_JOBS).status == 200, "the API server to serve jobs", 20)
     old = vector("cr_v1alpha1_nodeupgradejob")
     leave(own_apiserver, OLD_JOBS, "old", {**old, "spec": {**old["spec"], "imageDigestGatter": {}}})
-    type_crd_command(own_apiserver, "docs/beside-kubeedge.md")
+    type_crd_command(own_apiserver, "docs/install/beside-kubeedge.md")
 
     cloud.start()
     cloud.wait_until_ready(45)

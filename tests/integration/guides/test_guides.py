@@ -47,10 +47,10 @@ def test_first_job_of_the_concepts(fleet, tmp_path, pytestconfig):
     fleet.add_host("edge-1", schema=0)
     fleet.add_host("edge-2", schema=0, online=False)
     wait_until(lambda: INVENTORY in fleet.node("edge-1")["metadata"].get("annotations", {}), "The inventory", 60)
-    manifest = re.search(r"(?s)```yaml\n(.*?)```", (TOP / "docs/concepts.md").read_text())[1]
+    manifest = re.search(r"(?s)```yaml\n(.*?)```", (TOP / "docs/first-hour/concepts.md").read_text())[1]
     (tmp_path / "first.yaml").write_text(manifest.replace("registry.example", fleet.registry.address))
     with reporting_versions(fleet):
-        type_guide("../concepts.md", tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
+        type_guide("concepts.md", tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
 
 
 def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
@@ -65,7 +65,7 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
     manifest = titled("first-rollout.md", "north.yaml").replace("registry.example", fleet.registry.address)
     (tmp_path / "north.yaml").write_text(manifest)
     with reporting_versions(fleet):
-        for guide in ("first-rollout.md", "undo.md", "../config-updates.md"):
+        for guide in ("first-rollout.md", "undo.md", "config-updates.md"):
             type_guide(guide, tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
     assert_runs(hosts[0], OLD, [OLD, NEW, OLD, OLD])
     assert ["heartbeat: 20" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]

@@ -38,7 +38,7 @@ def copy_as_documented(registry, directory, name):
     settings = directory / ".config/containers/registries.conf"
     settings.parent.mkdir(parents=True)
     settings.write_text(f'[[registry]]\nlocation = "{registry.address}"\ninsecure = true\n')
-    script = blocks("guides/production.md", "Carry a release in")[0]
+    script = blocks("production.md", "Carry a release in")[0]
     script = script.replace("registry.example/kubelet", name).replace("v1.34.3", NEW)
     environment = {"HOME": str(directory), "PATH": "/usr/bin:/bin"}
     shell = ["bash", "-euo", "pipefail", "-c", script]
@@ -54,7 +54,7 @@ async def test_host_gets_the_signature_and_only_the_patches_from_the_hub(registr
     key = await asyncio.to_thread(publish, registry, tmp_path, name, format_)
     printed = await asyncio.to_thread(copy_as_documented, registry, tmp_path, name)
     listed = sorted(line.removesuffix(".sig") for line in printed if line.startswith("registry.example/"))
-    assert listed == output("guides/production.md", "Carry a release in")
+    assert listed == output("production.md", "Carry a release in")
     sources = {
         "registry": {"allow": (name,), "insecure_hosts": (registry.address,)},
         "air-gapped": {"layout": str(tmp_path / "layout")},

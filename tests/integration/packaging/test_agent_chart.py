@@ -51,7 +51,7 @@ def test_jobs_may_upgrade_the_agent_from_its_own_repository(given, allowed):
 
 
 def test_documented_values_arrive_unchanged_and_do_not_restart_the_hub(tmp_path):
-    (example,) = re.findall(r"```yaml\n(agent:.*?)```", (TOP / "docs/install.md").read_text(), re.DOTALL)
+    (example,) = re.findall(r"```yaml\n(agent:.*?)```", (TOP / "docs/install/install.md").read_text(), re.DOTALL)
     (tmp_path / "values.yaml").write_text(
         example.replace("500000", "5000000") + '    odd: "$(NODE_NAME) {{ . }} \\" <"\n'
     )

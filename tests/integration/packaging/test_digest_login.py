@@ -22,7 +22,7 @@ from tests.support.servers.registry import PASSWORD, USER
 @pytest.fixture
 def documented(tmp_path):
     """The settings that the documented values render, whose file must be in the mounted Secret."""
-    section = (TOP / "docs/security.md").read_text().split("### A registry login")[1]
+    section = (TOP / "docs/run/security.md").read_text().split("### A registry login")[1]
     (tmp_path / "values.yaml").write_text(section.split("```")[1].removeprefix("yaml"))
     rendered = yaml.safe_load_all(render(build(HELM), "--values", str(tmp_path / "values.yaml")))
     objects = {(one["kind"], one["metadata"]["name"]): one for one in rendered}

@@ -14,6 +14,7 @@ import pytest
 
 from beehive.api.crd import NAME as CRD
 from tests import VERSION
+from tests.support.manual.docs import pages
 from tests.support.manual.typed_docs import blocks
 from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer
@@ -131,12 +132,12 @@ def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) 
 
 
 def asked() -> dict[str, str]:
-    """Map each inline kubectl command in the docs to its page, except for mere names and those with a placeholder."""
+    """Map each inline kubectl command in the docs to its page, except for mere names and those that need more input."""
     found = {}
-    for path in sorted((TOP / "docs").glob("*.md")):
+    for path in pages().values():
         for span in re.findall(r"(?<!`)`(kubectl [^`]+)`(?!`)", path.read_text(encoding="utf-8")):
             line = " ".join(span.split())
-            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f|^kubectl \S+$", line):
+            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f|-k \.$|^kubectl \S+$", line):
                 found[line] = path.name
     return found
 
@@ -164,7 +165,7 @@ def test_inline_kubectl_commands_in_docs_work(shell: Shell, own_apiserver: ApiSe
 
 
 def test_servers_are_added_removed_and_replaced_as_documented(shell, etcd_place):
-    check, wait = blocks("guides/etcd-servers.md", "Add a server")
+    check, wait = blocks("etcd-servers.md", "Add a server")
     cluster = etcd_place.cluster
     for member in cluster.members:
         etcd_place.add_node(member.name, member.name)
@@ -194,7 +195,7 @@ def test_servers_are_added_removed_and_replaced_as_documented(shell, etcd_place)
 
     add_server()
     assert etcd_place.kept()["members"][0]["quota"] == 2 * 1024**3
-    output = shell.types("\n".join(blocks("guides/etcd-servers.md", "Remove a server")))
+    output = shell.types("\n".join(blocks("etcd-servers.md", "Remove a server")))
     assert "The quorum will be 2 of 3, with 3 healthy and 1 to spare." in output
     removed = cluster.members.pop()
     removed.process.kill()
@@ -209,6 +210,6 @@ def test_servers_are_added_removed_and_replaced_as_documented(shell, etcd_place)
     etcd_place.server.kubectl("-n", "kubeedge", "patch", "configmap", "beehive-etcd", "-p", patch)
     await_removable("server-3")
     assert "Next: beehive etcd end-turn" in etcd_place.status().stdout
-    assert "The turn has ended." in shell.types("\n".join(blocks("guides/etcd-servers.md", "Replace a dead server")))
+    assert "The turn has ended." in shell.types("\n".join(blocks("etcd-servers.md", "Replace a dead server")))
     add_server()
     assert sorted(re.findall(r"server-\d", cluster.ctl("member", "list"))) == ["server-1", "server-2", "server-4"]

@@ -40,7 +40,7 @@ def end_program(directory):
 @pytest.mark.timeout(300)
 @pytest.mark.exhaustive
 def test_by_hand_works_as_written(server, tmp_path):
-    section = (TOP / "docs/guides/by-hand.md").read_text()
+    section = (TOP / "docs/development/by-hand.md").read_text()
     *steps, clean_up = re.findall(r"^```\w*\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     environment = {
         "PATH": f"{build(KUBECTL).parent}:/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path),

@@ -1,4 +1,4 @@
-"""The first table of docs/security.md, tried sentence by sentence with the chart's accounts on a real API server."""
+"""The first table of docs/run/security.md, tried sentence by sentence with the chart's accounts on a real API server."""
 
 import itertools
 import json
@@ -260,7 +260,7 @@ BASE = ("etcd.distribution=k3s", "hub.replicas=1", "hub.advertise={127.0.0.1}")
 
 def table():
     """Yield the account, whether it is a "can", and the text of each sentence in the table."""
-    rows = (TOP / "docs/security.md").read_text().split("| Account or role |")[1].split("\n\n")[0].splitlines()[2:]
+    rows = (TOP / "docs/run/security.md").read_text().split("| Account or role |")[1].split("\n\n")[0].splitlines()[2:]
     for row in rows:
         _, who, can, cannot, _ = row.split("|")
         for allowed, cell in ((True, can), (False, cannot)):

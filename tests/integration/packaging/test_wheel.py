@@ -44,7 +44,7 @@ def test_documented_program_passes_mypy_and_runs(python, tmp_path):
 
 
 def test_module_of_ones_own_has_settings_and_hears_only_of_new_ends(python, own_apiserver, tmp_path):
-    (tmp_path / "ourbeehive.py").write_text(titled("../bus-api.md", "ourbeehive.py"))
+    (tmp_path / "ourbeehive.py").write_text(titled("bus-api.md", "ourbeehive.py"))
     run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "ourbeehive.py", cwd=tmp_path)
     (tmp_path / "cloud.yaml").write_text("reporter: {prefix: done}")
     assert "is valid" in run(python, "ourbeehive.py", "config", "check", "cloud.yaml", cwd=tmp_path)

@@ -23,7 +23,7 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
     server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
     server.kubectl("wait", "--for=condition=Established", "crd", "--all")
     kubeconfig = ("--kubeconfig", str(server.kubeconfig))
-    (tmp_path / "reboots.yaml").write_text(titled("../reboots.md", "reboots.yaml"))
+    (tmp_path / "reboots.yaml").write_text(titled("reboots.md", "reboots.yaml"))
 
     def status():
         return server.get(f"{PATH}/monthly")["status"]
@@ -39,7 +39,7 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
         try:
             fleet.cloud.start()
             fleet.cloud.wait_until_ready(TIMEOUT)
-            type_guide("../reboots.md", tmp_path, server.kubeconfig)
+            type_guide("reboots.md", tmp_path, server.kubeconfig)
             assert status()["phase"] == "Idle"
 
             stays_open = {"spec": {"template": {"onOffline": "Wait"}}}  # The Node has no agent.

@@ -41,8 +41,8 @@ def publish(registry: Registry, repository: str, directory: Path) -> tuple[str, 
 
 
 def copy_as_documented(name: str, directory: Path) -> Path:
-    """Type the commands of docs/delivery.md for an air-gapped cluster, and return the layout that they make."""
-    script = blocks("guides/production.md", "Carry a release in")[0].replace("registry.example/kubelet", name)
+    """Type the commands of docs/tasks/delivery.md for an air-gapped cluster, and return the layout that they make."""
+    script = blocks("production.md", "Carry a release in")[0].replace("registry.example/kubelet", name)
     script = script.replace("v1.34.3", NEW).replace("list-tags", "list-tags --tls-verify=false")
     script = script.replace("skopeo copy", "skopeo --insecure-policy copy --src-tls-verify=false")
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory)}

@@ -58,7 +58,7 @@ class Published:
         return self.index.replace(":", "-") + (".sig" if format_ == "simple" else "")
 
     def copy(self, format_: str, directory: Path) -> Path:
-        """Copy the image and its signature into a layout, as docs/delivery.md does."""
+        """Copy the image and its signature into a layout, as docs/tasks/delivery.md does."""
         self.registry.pull(format_, NEW, directory)
         source = f"docker://{self.name(format_)}:{self.tag(format_)}"
         self.registry.skopeo("copy", "--all", "--src-tls-verify=false", source, f"oci:{directory}:{self.tag(format_)}")

@@ -1,4 +1,4 @@
-"""The steps of docs/delivery.md that bring a signed release and its delta into a closed cluster."""
+"""The steps of docs/tasks/delivery.md that bring a signed release and its delta into a closed cluster."""
 
 import contextlib
 import json
@@ -27,7 +27,7 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
 
     Return the public key and the size of the image's layers. The hub is restarted while the delta is computed.
     """
-    copy, turn_on = blocks("guides/production.md", "Carry a release in")
+    copy, turn_on = blocks("production.md", "Carry a release in")
     layout = cluster.nodes["cloud-1"].machine.path(_LAYOUT)
     layout.mkdir(parents=True)
     with ThreadPoolExecutor() as pool:

@@ -1,4 +1,4 @@
-"""The steps of docs/kubeadm.md, typed as they stand there, and what the tests observe of their effect."""
+"""The steps of docs/tasks/kubeadm.md, typed as they stand there, and what the tests observe of their effect."""
 
 import contextlib
 import itertools

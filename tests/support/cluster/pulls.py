@@ -1,4 +1,4 @@
-"""The steps of docs/image-pulls.md, with a private registry that is switched off before a Pod needs its image."""
+"""The steps of docs/tasks/image-pulls.md, with a private registry that is switched off before a Pod needs its image."""
 
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.node import Node

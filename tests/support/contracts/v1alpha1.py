@@ -6,7 +6,7 @@ import yaml
 
 from tests import TOP
 
-PAGE = TOP / "docs/kubeedge-compatibility.md"
+PAGE = TOP / "docs/guarantees/kubeedge-compatibility.md"
 RESOURCE = "nodeupgradejobs.v1alpha1.operations.kubeedge.io"
 SAMPLE, _STATUS, _NODE = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.DOTALL)
 DOCUMENTED_STATUS = yaml.safe_load(_STATUS)["status"]

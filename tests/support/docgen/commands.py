@@ -1,4 +1,4 @@
-"""Generate docs/commands.md from the commands' own help."""
+"""Generate docs/reference/commands.md from the commands' own help."""
 
 import argparse
 import inspect

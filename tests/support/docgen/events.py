@@ -8,7 +8,7 @@ from beehive.message import Event
 _INTRODUCTION = """\
 # Events
 
-A [module of your own](bus-api.md#a-module-of-your-own) subscribes to an event by listing its class in `accepts`.
+A [module of your own](../bus-api.md#a-module-of-your-own) subscribes to an event by listing its class in `accepts`.
 `make docs` generates this page from the code.
 
 | Event | Import it from | Modes | Meaning |
@@ -17,7 +17,7 @@ A [module of your own](bus-api.md#a-module-of-your-own) subscribes to an event b
 
 
 def page(declarations_by_mode):
-    """Return the text of docs/events.md."""
+    """Return the text of docs/reference/events.md."""
     modes_by_event = defaultdict(dict)
     for mode, declarations in declarations_by_mode.items():
         for declaration in declarations:

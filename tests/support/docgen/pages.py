@@ -15,14 +15,14 @@ from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
 from beehive_cli.console import routes
-from tests.support.docgen import commands, crd_reference, events, platforms, settings, state_machine
+from tests.support.docgen import commands, crd_reference, events, moved, platforms, settings, state_machine
 
 _METRICS = """\
 # Metrics
 
 Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
 Durations are in seconds. No metric is labelled by node. The standard `process_*` metrics are exported too.
-[Alerts](operations.md) has a runbook for each alert in
+[Alerts](../run/alerts.md) has a runbook for each alert in
 `configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
 from the code, and a test compares it with what a real Prometheus scrapes.
 """
@@ -47,7 +47,7 @@ have no code. `beehive job describe NAME` shows each node's message, and `beehiv
 
 
 def metrics(registry: Sequence[ModuleSpec]) -> str:
-    """Return the text of docs/metrics.md."""
+    """Return the text of docs/reference/metrics.md."""
     parts = [_METRICS, "\n## Every process\n", *_table(CORE_METRICS)]
     everywhere = [one for spec in registry for one in declared(spec)]
     shared = list({one.name: one for one in everywhere if everywhere.count(one) > 1}.values())
@@ -91,7 +91,7 @@ def _table(found: Sequence[Metric]) -> Iterator[str]:
 
 
 def reasons() -> str:
-    """Return the text of docs/reasons.md."""
+    """Return the text of docs/reference/reasons.md."""
     lines = []
     for code, one in sorted(REASONS.items()):
         remedy = one.remedy.format(job="NAME", node="NODE").replace("run `beehive job retry NAME`", "retry")
@@ -109,19 +109,20 @@ def _remarks() -> str:
 
 
 def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
-    """Return the text of each generated page, keyed by its file name in docs/."""
+    """Return the text of each generated page, keyed by its path in docs/."""
     return {
-        "nodeupgradejob.md": crd_reference.page(),
-        "nodeupgradejob-v1alpha1.md": crd_reference.v1alpha1_page(),
-        "noderollout.md": crd_reference.rollout_page(),
-        "noderebootpolicy.md": crd_reference.policy_page(),
-        "commands.md": commands.page(),
+        "reference/nodeupgradejob.md": crd_reference.page(),
+        "reference/nodeupgradejob-v1alpha1.md": crd_reference.v1alpha1_page(),
+        "reference/noderollout.md": crd_reference.rollout_page(),
+        "reference/noderebootpolicy.md": crd_reference.policy_page(),
+        "reference/commands.md": commands.page(),
         "design/host-state-machine.md": state_machine.page(),
-        "events.md": events.page({mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}),
-        "metrics.md": metrics(registry),
-        "platforms.md": platforms.page(),
-        "reasons.md": reasons(),
-        "settings.md": settings.page(sections(registry)),
+        "reference/events.md": events.page({mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}),
+        "reference/metrics.md": metrics(registry),
+        "guarantees/platforms.md": platforms.page(),
+        "reference/reasons.md": reasons(),
+        "reference/settings.md": settings.page(sections(registry)),
+        **{old: moved.page(old, new) for old, new in moved.MOVED.items()},
     }
 
 

@@ -1,4 +1,4 @@
-"""Writes the table of docs/platforms.md that says which versions were run, from `tests/support/servers/versions.py`."""
+"""Writes the table of docs/guarantees/platforms.md that says which versions were run, from `tests/support/servers/versions.py`."""
 
 import re
 
@@ -16,7 +16,7 @@ _ROWS = (
     (
         "kubeadm",
         [" to ".join(step) for step in (versions.KUBEADM_GUIDE, *versions.KUBEADM_STEPS)],
-        "[one rollout](kubeadm.md) for each step, over a control plane and a worker with cgroup v1",
+        "[one rollout](../tasks/kubeadm.md) for each step, over a control plane and a worker with cgroup v1",
     ),
     (
         "containerd",
@@ -37,8 +37,8 @@ _ROWS = (
 
 
 def page() -> str:
-    """Return the text of docs/platforms.md with a current table."""
+    """Return the text of docs/guarantees/platforms.md with a current table."""
     table = _HEAD + "".join(f"| {name} | {', '.join(numbers)} | {what} |\n" for name, numbers, what in _ROWS)
-    text = (TOP / "docs/platforms.md").read_text(encoding="utf-8")
+    text = (TOP / "docs/guarantees/platforms.md").read_text(encoding="utf-8")
     before, after = re.split(rf"{re.escape(_HEAD)}(?:\|.*\n)*", text)
     return before + table + after

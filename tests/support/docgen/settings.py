@@ -1,4 +1,4 @@
-"""Generate docs/settings.md, which lists every setting with its default and description."""
+"""Generate docs/reference/settings.md, which lists every setting with its default and description."""
 
 import json
 from collections.abc import Iterator, Mapping

@@ -21,6 +21,7 @@ from tests import TOP
 from tests.support.fleets.installed_chart import add_pod, helm
 from tests.support.fleets.real_agents import NEW, OLD, beehive
 from tests.support.servers.apiserver import ApiServer
+from tests.support.manual.docs import text_of
 from tests.support.servers.build import HELM, POLICY_APISERVER, build
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.nats import nats_cluster
@@ -30,7 +31,7 @@ _HAPROXY = "global\n maxconn 100\ndefaults\n mode tcp\n timeout connect 5s\n tim
 
 
 def blocks(guide, language):
-    return re.findall(rf"```{language}\n(.*?)```", (TOP / "docs/guides" / guide).read_text(), re.DOTALL)
+    return re.findall(rf"```{language}\n(.*?)```", text_of(guide), re.DOTALL)
 
 
 class PlatformInstallation(contextlib.ExitStack):

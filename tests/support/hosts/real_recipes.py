@@ -18,7 +18,7 @@ from tests.support.servers import shipped
 
 def recipe_for(service, version):
     """Return the guide's commands that make a version's release, and the path that its last command publishes."""
-    block = docs.blocks("guides/own-service.md", service.RECIPE)[0].replace(service.versions[1], version)
+    block = docs.blocks("own-service.md", service.RECIPE)[0].replace(service.versions[1], version)
     *commands, publishing = block.splitlines()
     flags, _, release = publishing.rpartition(" ")
     name = service.name

@@ -7,10 +7,22 @@ from pathlib import Path
 from tests.support.servers.shipped import TOP
 
 _OUTPUT = re.compile(r"^```text\n(.*?)^```", re.MULTILINE | re.DOTALL)
+MOVED_TITLE = "# This page has moved\n"
+
+
+def pages(top: Path = TOP) -> dict[str, Path]:
+    """Return the manual's pages by file name, without the design notes and the pages at old addresses."""
+    paths = (path for path in sorted((top / "docs").rglob("*.md")) if path.parent.name != "design")
+    return {path.name: path for path in paths if not path.read_text(encoding="utf-8").startswith(MOVED_TITLE)}
+
+
+def text_of(page: str, top: Path = TOP) -> str:
+    """Return the page with this file name. Its folder depends on the release whose source is in `top`."""
+    return pages(top)[page].read_text(encoding="utf-8")
 
 
 def _section(page: str, heading: str, top: Path) -> str:
-    text = (top / "docs" / page).read_text(encoding="utf-8")
+    text = text_of(page, top)
     (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
     return section
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import TOP
+from tests.support.manual.docs import pages, text_of
 from tests.support.servers.build import KUBECTL, build
 
 _BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -22,13 +22,13 @@ def _comparable(text):
 
 def fenced(name, language):
     """Return the guide's only code block in this language."""
-    (block,) = re.findall(rf"```{language}\n(.*?)```", (TOP / "docs/guides" / name).read_text(), re.DOTALL)
+    (block,) = re.findall(rf"```{language}\n(.*?)```", text_of(name), re.DOTALL)
     return block
 
 
 def titled(name, title):
     """Return the guide's code block whose first line is a comment with this title."""
-    text = (TOP / "docs/guides" / name).read_text()
+    text = text_of(name)
     (block,) = re.findall(rf"```\w+\n# {re.escape(title)}\n(.*?)```", text, re.DOTALL)
     return block
 
@@ -38,7 +38,7 @@ def type_guide(name, directory, kubeconfig, *, rewrite=False, push_to=None):
 
     `push_to` is the address of a registry without TLS, to which `image build` publishes instead of registry.example.
     """
-    page = TOP / "docs/guides" / name
+    page = pages()[name]
     path = f"{build(KUBECTL).parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
     environment = {**os.environ, "PATH": path, "KUBECONFIG": str(kubeconfig), "HOME": str(directory)}
 

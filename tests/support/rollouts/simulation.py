@@ -1,7 +1,7 @@
 """A cluster in memory that runs the rollout planner and the task manager's real planner in turns.
 
 Each turn stores what the planner returns, as the modules do. Every start of a node is checked against the promises of
-docs/rollouts.md, from this file's own bookkeeping. This file also runs on the source of release 0.2.0.
+docs/tasks/rollouts.md, from this file's own bookkeeping. This file also runs on the source of release 0.2.0.
 """
 
 import os

@@ -7,7 +7,7 @@ KUBERNETES = "1.34.3"
 """The version of `make test`. It is the newest that conda-forge has, and later ones are compiled."""
 OLDEST_KUBERNETES = "1.29.4"
 KUBEADM_GUIDE = ("1.33.4", KUBERNETES)
-"""The upgrade that docs/kubeadm.md shows."""
+"""The upgrade that docs/tasks/kubeadm.md shows."""
 KUBEADM_STEPS = ((KUBERNETES, "1.35.12"), ("1.36.8", "1.37.3"))
 """The further upgrades that are run. To try the next Kubernetes, add its step."""
 NEWEST_KUBERNETES = KUBEADM_STEPS[-1][1]
@@ -34,4 +34,4 @@ def numbers(version: str) -> tuple[int, ...]:
 
 
 HAS_POLICIES = numbers(API_SERVER) >= (1, 30)
-"""Whether the API servers have admission policies. Otherwise the tests leave those out, as docs/install.md says."""
+"""Whether the API servers have admission policies. Otherwise the tests leave those out, as docs/install/install.md says."""

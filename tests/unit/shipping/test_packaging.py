@@ -165,9 +165,9 @@ def test_new_version_replaces_every_copy_and_no_past_release() -> None:
     changed = {str(path.relative_to(TOP)): text for path, text in version.outdated("77.8.9").items()}
     chart = yaml.safe_load(changed["configs/helm/beehive/Chart.yaml"])
     assert (chart["version"], chart["appVersion"]) == ("77.8.9", "77.8.9")
-    for file in ("Dockerfile", "configs/install.yaml", "docs/quickstart.md"):
+    for file in ("Dockerfile", "configs/install.yaml", "docs/first-hour/quickstart.md"):
         assert version.current() not in changed[file], file
-    assert "elease 0.1.0" in changed["docs/upgrading-beehive.md"]
+    assert "elease 0.1.0" in changed["docs/install/upgrading-beehive.md"]
 
 
 def test_chart_values_are_documented_and_in_the_schema() -> None:

@@ -20,7 +20,7 @@ def test_site_is_built_and_a_broken_link_fails_it(tmp_path):
     built = build()
     assert built.returncode == 0, built.stderr
     assert "Undo a bad release" in (tmp_path / "site/search/search_index.json").read_text()
-    with (tmp_path / "docs/cli.md").open("a") as page:
-        page.write("\n[Gone](rollouts.md#no-such-heading)\n")
+    with (tmp_path / "docs/run/cli.md").open("a") as page:
+        page.write("\n[Gone](../tasks/rollouts.md#no-such-heading)\n")
     broken = build()
     assert (broken.returncode, "no-such-heading" in broken.stderr) == (1, True)

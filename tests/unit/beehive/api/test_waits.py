@@ -78,6 +78,6 @@ def test_printed_wait_has_a_duration_and_no_control_characters():
 
 
 def test_manual_explains_every_code():
-    page = (TOP / "docs/reasons.md").read_text().partition("## The codes of waits")[2]
+    page = (TOP / "docs/reference/reasons.md").read_text().partition("## The codes of waits")[2]
 
     assert [code for code in WaitCode if f"`{code}`" not in page] == []

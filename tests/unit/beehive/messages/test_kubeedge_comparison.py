@@ -25,5 +25,5 @@ def test_vectors_page_is_up_to_date(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):
         DOCUMENT.write_text(page(), encoding="utf-8")
     assert DOCUMENT.read_text(encoding="utf-8") == page(), (
-        "run this test with --rewrite, review the change, and update docs/kubeedge-compatibility.md"
+        "run this test with --rewrite, review the change, and update docs/guarantees/kubeedge-compatibility.md"
     )

@@ -78,11 +78,11 @@ def test_every_alert_has_runbook() -> None:
         for rule in group["rules"]
     ]
     assert len(rules) > 15
-    operations = (DOCS / "operations.md").read_text(encoding="utf-8")
+    operations = (DOCS / "run/alerts.md").read_text(encoding="utf-8")
     headings = re.findall(r"^### (\w+)$", operations, re.MULTILINE)
     assert sorted(headings) == sorted(rule["alert"] for rule in rules)
     for rule in rules:
-        assert rule["annotations"]["runbook"] == f"docs/operations.md#{rule['alert'].lower()}"
+        assert rule["annotations"]["runbook"] == f"docs/run/alerts.md#{rule['alert'].lower()}"
         notes = rule["annotations"]
         assert notes["summary"]
         assert (notes["description"], notes["runbook_url"]) == (notes["action"], notes["runbook"])

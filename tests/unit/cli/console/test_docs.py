@@ -18,8 +18,9 @@ from modules.registry import MODULES
 from tests import TOP
 from tests.compat.released import RELEASES
 from tests.support.docgen.pages import declared, names
+from tests.support.manual.docs import pages
 
-PAGES = sorted([*(TOP / "docs").glob("*.md"), *(TOP / "docs/guides").glob("*.md"), TOP / "README.md"])
+PAGES = [*pages().values(), TOP / "README.md"]
 TEXTS = {path.name: path.read_text(encoding="utf-8") for path in PAGES}
 _SPAN = re.compile(r"(?<!`)`([^`]+)`(?!`)")
 _FENCE = re.compile(r"^```[a-z]*\n(.*?)^```", re.MULTILINE | re.DOTALL)

@@ -7,7 +7,7 @@ from beehive_cli.console.manifests import validate_text
 from beehive_cli.job_validate import validate
 from tests.support.manual.guides import titled
 
-POLICY = titled("../reboots.md", "reboots.yaml")
+POLICY = titled("reboots.md", "reboots.yaml")
 
 
 def test_guides_policy_is_valid():

@@ -86,7 +86,7 @@ def test_wrong_file_is_explained(text, message):
 
 def test_example_in_the_manual_is_valid(pytestconfig):
     """With `--rewrite`, this puts the present output into the page."""
-    page = TOP / "docs/rollouts.md"
+    page = TOP / "docs/tasks/rollouts.md"
     example = re.findall(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)[0]
     rollout = build.rollout_of(build.from_text(example, "the manual"))
     assert [stage.name for stage in rollout.spec.stages] == ["canary", "early", "rest"]

@@ -3,7 +3,7 @@
 from tests.support.hub.loopback import edge, hub, raw
 from tests.support.tools.waiting import until
 
-PAGE = "docs/beside-kubeedge.md"
+PAGE = "docs/install/beside-kubeedge.md"
 
 
 def warnings_in(caplog):

@@ -131,7 +131,7 @@ async def test_cloudcore_warning_is_logged_once_and_cleared(tmp_path, environmen
     async with alone(agent, environment=environment):
         await asyncio.sleep(1)
         for link in links[:2]:
-            assert all(part in agent.warning for part in ("CloudCore", "EdgeCore", "docs/beside-kubeedge.md"))
+            assert all(part in agent.warning for part in ("CloudCore", "EdgeCore", "docs/install/beside-kubeedge.md"))
             link.deliver(None)
             await asyncio.sleep(10)
         assert agent.warning == ""

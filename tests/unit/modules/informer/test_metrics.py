@@ -146,7 +146,7 @@ def test_foreign_writer_warning_names_manager_and_docs() -> None:
     assert warning({}) == ""
     message = warning({"south": "b", "north": "cloudcore", "east-9": "c"})
     assert message.startswith("c also writes the status of job east-9 and 2 more; ")
-    assert "docs/beside-kubeedge.md" in message
+    assert "docs/install/beside-kubeedge.md" in message
 
 
 def test_versions_are_counted_in_a_bounded_number_of_series() -> None:

@@ -450,7 +450,7 @@ def test_every_reason_has_a_row():
 
 
 def test_manual_explains_every_reason_that_ends_by_itself():
-    manual = "".join((TOP / "docs" / page).read_text() for page in ("reasons.md", "troubleshooting.md"))
+    manual = "".join((TOP / "docs" / page).read_text() for page in ("reference/reasons.md", "run/troubleshooting.md"))
     assert [reason for reason, row in REASONS.items() if callable(row) and f"`{reason}`" not in manual] == []
 
 

@@ -12,7 +12,7 @@ from modules.upgrader.presets import PRESETS
 from modules.upgrader.targets import Targets
 from tests import TOP
 
-PAGE = (TOP / "docs/targets.md").read_text(encoding="utf-8")
+PAGE = (TOP / "docs/tasks/targets.md").read_text(encoding="utf-8")
 BLOCKS = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
 
 
