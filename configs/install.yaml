@@ -5662,7 +5662,7 @@ spec:
                             default: false
                           excess:
                             description: A message about the interruptions that its
-                              past does not predict, until it has made up for them.
+                              history does not predict, until it has made up for them.
                             type: string
                           since:
                             description: With an agent of 0.6.0, since when it soaks
@@ -5887,8 +5887,8 @@ spec:
                       type: integer
                       default: 0
                     excuse:
-                      description: SeenBefore or SeenElsewhere, if its last failure
-                        is only doubt.
+                      description: SeenBefore, SeenElsewhere or NotCompared, if its
+                        last failure is only doubt.
                       type: string
                     isBlamed:
                       description: Whether a failure counts against the release.

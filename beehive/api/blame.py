@@ -4,16 +4,21 @@ A failure that was there before at about the same rate, or that hits the other h
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from beehive.api.inventory import CRASHES, FAILED_PROBES, MISSED_PROBES, ChangeCounts, Counts, Health
-from beehive.api.proof import HOUR
+from beehive.api.inventory import CRASHES, FAILED_PROBES, MISSED_PROBES, UNHEALTHY, ChangeCounts, Counts, Health
+from beehive.api.proof import HOUR, count_allowed
 
 FAULTS = {CRASHES: "crash", FAILED_PROBES: "failed probe"}
 """By field of `Counts`, what messages call the failures that can be compared."""
 BEFORE = "SeenBefore"
 SHARED = "SeenElsewhere"
-EXCUSES = {BEFORE: "that also happened before the upgrade", SHARED: "that also happens on hosts without the release"}
+NOT_COMPARED = "NotCompared"
+EXCUSES = {
+    BEFORE: "that also happened before the upgrade",
+    SHARED: "that also happens on hosts without the release",
+    NOT_COMPARED: "the hosts without the release were too busy to be compared",
+}
 _MIN_CHANCE = 0.01
 _SAME_TIME = 60.0
 
@@ -39,6 +44,20 @@ def is_usual(count: int, predicted: float) -> bool:
     return 1 - chance_of_fewer >= _MIN_CHANCE
 
 
+def missing_seconds(counts: ChangeCounts, shared: Mapping[str, int], soak: int) -> int:
+    """Return how much more running time ends the doubt about a host's excused failures.
+
+    That is one clean soak. A failure that the host's past makes possible but does not predict may be the release's
+    first, so it also costs one more soak in all, as such an interruption does. A single old failure shows no rate.
+    """
+    excess = 0
+    for kind in FAULTS:
+        earlier = getattr(counts.past, kind)
+        predicted = predict(kind, counts.since.seconds, counts.past) * (earlier - 1) / earlier if earlier else 0.0
+        excess += max(0, getattr(counts.since, kind) - shared.get(kind, 0) - count_allowed(predicted))
+    return max(soak - counts.clean_seconds, soak * (1 + excess) - counts.since.seconds)
+
+
 def predict_from_others(kind: str, own: ChangeCounts, others: Sequence[Health]) -> float:
     """Return what at least half of the other hosts predict for this one, unless its own past contradicts them."""
     rates = sorted(predict(kind, 1, other.counts.past, other.counts.since) for other in others if other.counts)
@@ -54,17 +73,36 @@ def list_times(health: Health, *kinds: str) -> list[float]:
 
 
 def count_shared(kind: str, number: int, health: Health, others: Sequence[Health]) -> int:
-    """Count those of the host's last `number` failures that at least half of the others had at the same time."""
-    if not others or number <= 0:
-        return 0
+    """Count those of the host's last `number` failures that at least half of the hosts that could tell have had too."""
+    times = list_times(health, kind)[-number:] if number > 0 else []
+    answers = ([_has_shared(other, kind, time) for other in others] for time in times)
+    return sum(True in said and said.count(True) >= said.count(False) for said in answers)
+
+
+def _has_shared(other: Health, kind: str, time: float) -> bool | None:
+    """Return whether this host had such a failure at that time, or None if it was down or was not being observed."""
     # A short outage may end before another host has tried its probe often enough to call that a failure.
     kinds = (kind, MISSED_PROBES) if kind == FAILED_PROBES else (kind,)
-    times_of_others = [list_times(other, *kinds) for other in others]
-    are_shared = [
-        2 * sum(any(abs(time - own) <= _SAME_TIME for time in times) for times in times_of_others) >= len(others)
-        for own in list_times(health, kind)[-number:]
-    ]
-    return sum(are_shared)
+    if any(abs(own - time) <= _SAME_TIME for own in list_times(other, *kinds)):
+        return True
+    if _is_out_of_service(other):
+        return True if kind == FAILED_PROBES and other.state == UNHEALTHY else None
+    return None if other.steady_since > time else False
+
+
+def _is_out_of_service(health: Health) -> bool:
+    return health.is_broken and not health.is_back
+
+
+def were_all_busy(kind: str, health: Health, others: Sequence[Health], *, has_unanswered: bool) -> bool:
+    """Return whether no other host can speak of the last failure, although some will be able to of the next.
+
+    An agent observes nothing while any of its targets is changed, and for a while after that or a boot.
+    """
+    times = list_times(health, kind)[-1:]
+    if not times or any(_has_shared(other, kind, times[0]) is not None for other in others):
+        return False
+    return has_unanswered or not all(map(_is_out_of_service, others))
 
 
 def is_excused(counts: ChangeCounts, health: Health, others: Sequence[Health]) -> bool:

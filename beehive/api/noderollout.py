@@ -216,7 +216,7 @@ class NodeSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     proved: bool = False
     """Whether it has proved the release."""
     excess: str = ""
-    """A message about the interruptions that its past does not predict, until it has made up for them."""
+    """A message about the interruptions that its history does not predict, until it has made up for them."""
     since: str | None = None
     """With an agent of 0.6.0, since when it soaks again, in RFC 3339, UTC. It is not set while the host is away or its
     service is down."""
@@ -242,7 +242,7 @@ class ReadyMark(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
 
 
 class Comparison(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """How an upgraded node's failures compare with its past, and with the nodes that lack the release."""
+    """How an upgraded node's failures compare with its history, and with the nodes that lack the release."""
 
     name: str
     """The name of the node."""
@@ -253,7 +253,7 @@ class Comparison(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     asked_at: int = 0
     """Since when a comparison waits for the hosts' answers, in seconds since the epoch."""
     excuse: str | None = None
-    """SeenBefore or SeenElsewhere, if its last failure is only doubt."""
+    """SeenBefore, SeenElsewhere or NotCompared, if its last failure is only doubt."""
     is_blamed: bool = False
     """Whether a failure counts against the release."""
     recovered: bool = False

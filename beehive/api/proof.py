@@ -37,12 +37,12 @@ def find_excess(counts: ChangeCounts, soak: int) -> dict[str, int]:
     scale = since.seconds / max(counts.past.seconds, soak, 1)
     excess = {}
     for kind in INTERRUPTIONS:
-        allowed = _allow(getattr(counts.past, kind) * scale)
+        allowed = count_allowed(getattr(counts.past, kind) * scale)
         if kind == "shutdowns" and not has_past(counts):
             allowed = max(allowed, _count_days(since))
         beyond = getattr(since, kind) - allowed
         if kind in BURSTS and is_detailed(counts.past):
-            beyond = count_bursts(since, kind, soak) - _allow(count_bursts(counts.past, kind, soak) * scale)
+            beyond = count_bursts(since, kind, soak) - count_allowed(count_bursts(counts.past, kind, soak) * scale)
         elif kind in BURSTS:  # A past that 0.7.0 has counted has every event of its bursts, and so predicts too many.
             beyond = min(beyond, count_bursts(since, kind, soak))
         if beyond > 0:
@@ -50,7 +50,8 @@ def find_excess(counts: ChangeCounts, soak: int) -> dict[str, int]:
     return excess
 
 
-def _allow(predicted: float) -> int:
+def count_allowed(predicted: float) -> int:
+    """Return how many events cost nothing if so many are predicted."""
     return int(predicted + _CHANCE * math.sqrt(predicted))
 
 
@@ -96,7 +97,7 @@ def describe_excess(counts: ChangeCounts, soak: int, change: str = "upgrade") ->
     kind = max(excess, key=excess.__getitem__)
     seen = f"{_count(getattr(counts.since, kind), INTERRUPTIONS[kind])} since the {change}"
     if not has_past(counts):
-        return f"{seen}, and no past to compare with"
+        return f"{seen}, and no history to compare with"
     days = _count((counts.past.seconds + counts.past.away) // DAY, "day")
     return f"{seen}, and {getattr(counts.past, kind) or 'none'} in the {days} before"
 

@@ -2,10 +2,11 @@
 
 from msgspec.structs import replace
 
+from beehive.api import blame
 from beehive.api.attention.model import Objects, Problem, Topic, problem_of
 from beehive.api.inventory import INVENTORY, Health, target_of
 from beehive.api.node import Node, hold_of
-from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout import Comparison, NodeRollout
 from beehive.api.proof import DAY
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import selected
@@ -23,7 +24,9 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     healths = (
         (name, _find_health(suspects[name], rollout, now)) for name in selected(rollout.spec.job_spec(), suspects)
     )
-    harmed = {name: health for name, health in healths if health and health.harm}
+    compared = {comparison.name: comparison for comparison in status.comparisons or ()}
+    own = ((name, _without_shared(health, compared.get(name))) for name, health in healths if health)
+    harmed = {name: health for name, health in own if health.harm}
     is_single_event = sum(1 + health.harm_repeats for health in harmed.values()) < 2
     if is_single_event or weigh(rollout.spec.template.failure_tolerate, len(harmed), status.updated).is_within:
         return None
@@ -36,6 +39,15 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     problem = problem_of(rollout, Topic.HOSTS_UNSTEADY, 0.0, cause, f"beehive node describe {names[0]}")
     remedy = "if the release is the cause, roll out a corrected one or undo the rollout"
     return replace(problem, remedy=remedy, occurrence=str(status.revision))
+
+
+def _without_shared(health: Health, comparison: Comparison | None) -> Health:
+    """Take back the failures that the hosts without the release had too, of which an agent cannot know."""
+    kind = next((kind for kind, noun in blame.FAULTS.items() if noun == health.harm), None)
+    if kind is None or comparison is None or not comparison.shared.get(kind):
+        return health
+    own = comparison.counted.get(kind, 0) - comparison.shared[kind]
+    return replace(health, harm=health.harm if own > 0 else "", harm_repeats=own > 1)
 
 
 def _may_be_harmed(node: Node) -> bool:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import installation, proof
+from beehive.api import blame, installation, proof
 from beehive.api.attention import absence
 from beehive.api.attention.model import PATIENCE, Objects, Problem, Topic, problem_of
 from beehive.api.health import health_of, may_be_unhealthy
@@ -209,9 +209,23 @@ def judge(objects: Objects, known: Sequence[Problem], now: float) -> Iterable[Pr
     worst: dict[str, Problem] = {}
     # A problem from the history has no time and names no job, so any other says more. The last change is named.
     problems.sort(key=lambda problem: (not problem.since, problem.order[0], -problem.since))
-    for problem in (*problems, *_list_unrecovered(known, objects.nodes)):
+    for problem in (*_with_shared_outages(problems, objects), *_list_unrecovered(known, objects.nodes)):
         worst.setdefault(problem.name, problem)
     return worst.values()
+
+
+def _with_shared_outages(problems: Iterable[Problem], objects: Objects) -> Iterator[Problem]:
+    """Say so if a rollout has found a broken host's failure on the hosts without its release too."""
+    shared = {
+        (comparison.name, history_key(objects.nodes[comparison.name], rollout.spec.template.target))
+        for rollout in objects.rollouts
+        for comparison in rollout.status.comparisons or ()
+        if comparison.excuse == blame.SHARED and not comparison.recovered and comparison.name in objects.nodes
+    }
+    for problem in problems:
+        key = problem.name, history_key(objects.nodes[problem.name], problem.target)
+        is_shared = problem.topic == Topic.BROKEN and key in shared
+        yield replace(problem, cause=f"{problem.cause}, but {blame.EXCUSES[blame.SHARED]}") if is_shared else problem
 
 
 def _list_unrecovered(known: Sequence[Problem], nodes: Mapping[str, Node]) -> Iterator[Problem]:

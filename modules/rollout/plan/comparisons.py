@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api import blame, proof
 from beehive.api.health import ANSWER_INTERVAL
-from beehive.api.inventory import CRASHES, Health, is_connected
+from beehive.api.inventory import CRASHES, ChangeCounts, Health, is_connected
 from beehive.api.noderollout import Comparison
 from beehive.api.version import same
 from modules.rollout.plan.classify import IN_PROGRESS, UPDATED, Snapshot
@@ -68,10 +68,11 @@ def for_status(snapshot: Snapshot) -> tuple[Comparison, ...] | None:
     return tuple(snapshot.comparisons.values())[:_MAX_KEPT] or None
 
 
-def find_clean_soak(snapshot: Snapshot, name: str) -> int:
-    """Return the running time that ends a host's doubt: the soak of its stage, or without one the longest."""
+def find_missing_seconds(snapshot: Snapshot, entry: Comparison, counts: ChangeCounts) -> int:
+    """Return the running time that ends a host's doubt, by the soak of its stage, or without one by the longest."""
     soaks = {stage.name: stage.soak_seconds for stage in snapshot.rollout.spec.all_stages()}
-    return soaks.get(snapshot.index.nodes[name].stage or "") or snapshot.longest_soak
+    soak = soaks.get(snapshot.index.nodes[entry.name].stage or "") or snapshot.longest_soak
+    return blame.missing_seconds(counts, entry.shared, soak)
 
 
 def _note_recovery(snapshot: Snapshot, entry: Comparison, health: Health) -> Comparison:
@@ -79,7 +80,7 @@ def _note_recovery(snapshot: Snapshot, entry: Comparison, health: Health) -> Com
         return entry
     if entry.is_blamed:
         return replace(entry, recovered=proof.missing_recovery(health.counts, snapshot.longest_soak) <= 0)
-    is_clean = health.counts.clean_seconds >= find_clean_soak(snapshot, entry.name)
+    is_clean = find_missing_seconds(snapshot, entry, health.counts) <= 0
     return replace(entry, recovered=is_clean and (entry.recovered or not health.is_broken))
 
 
@@ -118,6 +119,7 @@ class _Judge:
     def _decide(self, entry: Comparison, health: Health, others: Sequence[Health]) -> Comparison:
         """Blame the release unless each new failure has an excuse. An excuse does not end an earlier blame."""
         assert health.counts
+        has_unanswered = len(others) < len(self._others)
         # An agent of 0.7.0 counts no failures by kind, which does not show that it has had none.
         others = [other for other in others if other.counts and other.counts.since.detailed_seconds]
         shared = dict(entry.shared)
@@ -128,9 +130,9 @@ class _Judge:
             if new > 0:
                 alike = blame.count_shared(kind, new, health, others)
                 shared[kind] = shared.get(kind, 0) + alike
-                excuses.append(
-                    blame.SHARED if alike == new else self._find_habit(kind, total - shared[kind], health, others)
-                )
+                excuse = blame.SHARED if alike == new else self._find_habit(kind, total - shared[kind], health, others)
+                is_unknown = not excuse and blame.were_all_busy(kind, health, others, has_unanswered=has_unanswered)
+                excuses.append(blame.NOT_COMPARED if is_unknown else excuse)
         if not excuses and entry.counted:  # A power cut has lost some counts.
             return entry
         is_blamed = not excuses or None in excuses or (entry.is_blamed and not entry.recovered)

@@ -217,7 +217,7 @@ def _earlier_series_have_ended(soak: _Soak) -> Step | None:
 def _failures_are_compared(soak: _Soak) -> Step | None:
     comparisons = soak.snapshot.comparisons
     names = [name for name in soak.evidence.find(Finding.EXCUSED) if comparisons[name].asked_at]
-    message = "has had a failure, which is being compared with its past and with the hosts that lack the release"
+    message = "has had a failure, which is being compared with its history and with the hosts that lack the release"
     return waiting_step(RolloutReason.CHECKING, message, names) if names and _find_doubted(soak) else None
 
 

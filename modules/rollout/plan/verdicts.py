@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api import blame, proof, readiness
 from beehive.api.health import NOT_CONNECTED
-from beehive.api.inventory import Health
+from beehive.api.inventory import DEGRADED, HEALTHY, Health
 from beehive.api.noderollout import Comparison, NodeSoak, StageStatus
 from beehive.api.presence import Presence
 from beehive.environment import parse_time, rfc3339
@@ -92,7 +92,7 @@ def _judge_doubt(snapshot: Snapshot, comparison: Comparison, health: Health, row
         return None
     if not (health.counts and health.is_working and seen.is_soaking):
         return Verdict(Finding.EXCUSED, reason)
-    missing = comparisons.find_clean_soak(snapshot, comparison.name) - health.counts.clean_seconds
+    missing = comparisons.find_missing_seconds(snapshot, comparison, health.counts)
     return Verdict(Finding.EXCUSED, reason, health.asked_at + missing)
 
 
@@ -253,9 +253,15 @@ class SoakJudge:
             return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
         if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):
             return Verdict(Finding.UNKNOWN, unknown, self._end if self._now < self._end else math.inf)
+        if health.state == DEGRADED and self._length and self._are_others_healthy():  # A promotion accepts that.
+            return Verdict(Finding.UNKNOWN, f"{health.reason}, which passes on the hosts without the release")
         if is_suspected or not _has_answered(seen, health, due):
             return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
         return Verdict(Finding.PROVED, due=0.0)
+
+    def _are_others_healthy(self) -> bool:
+        healths = [self._snapshot.nodes[name].health for name in comparisons.list_witnesses(self._snapshot)]
+        return 2 * sum(health is not None and health.state == HEALTHY for health in healths) > len(healths)
 
 
 def _has_answered(seen: ObservedNode, health: Health, due: float) -> bool:

@@ -43,7 +43,7 @@ _CALM = 3600.0
 _MAX_COMMAND_INTERVAL = 300.0
 _LOOP = 120.0
 _MAX_RELAPSES = 1
-"""After more relapses, a service that runs for a moment does not count as back."""
+"""After more relapses, a service counts as back only once it has worked for `_MIN_HOLD`."""
 _LASTING = 300.0
 """Seconds after which a failed probe counts again, so that a brief one in the past excuses none that lasts."""
 
@@ -151,7 +151,7 @@ class TargetHealth:
             self._settle(health, now)
             self._is_recovering = self.health.state != HEALTHY
             self._note_lasting(health, now)
-            self._qualify(health, is_idle=is_idle)
+            self._qualify(health, now, is_idle=is_idle)
         self._has_failed |= self._failure is not None
         return self._failure
 
@@ -173,12 +173,12 @@ class TargetHealth:
             self._counts_again_after *= 2
             self.fault = FAILED_PROBES
 
-    def _qualify(self, observed: Health, *, is_idle: bool) -> None:
+    def _qualify(self, observed: Health, now: float, *, is_idle: bool) -> None:
         """Say whether a target that is reported as broken was only stopped, or works again."""
         if self.health.is_broken:
             is_idle = self.health.state == DOWN and not self._failure and (is_idle or self.health.is_idle)
             works = observed.is_working or (self.health.is_back and not observed.is_broken)
-            is_back = works and self._relapses <= _MAX_RELAPSES
+            is_back = works and (self._relapses <= _MAX_RELAPSES or now >= self._better_since + _MIN_HOLD)
             self.health = replace(self.health, is_idle=is_idle, is_back=is_back)
 
     def _excuse(self, health: Health | None, now: float) -> Health | None:

@@ -24,6 +24,7 @@ class ScriptedFleet(WeekFleet):
         self.size = 4
         self.past = 10 * DAY
         self.messages = self.outcome.messages
+        self.last_failure = ""
         self._script = script
 
     def _add_host(self, name):
@@ -42,6 +43,11 @@ class ScriptedFleet(WeekFleet):
 
     async def roll_out(self):
         await self._script(self)
+
+    def _receive(self, url, title, body, type_, *rest):
+        if type_ == "failure":
+            self.last_failure = body
+        return super()._receive(url, title, body, type_, *rest)
 
     @property
     def hosts(self):

@@ -64,6 +64,17 @@ def test_crash_loop_is_a_broken_host(play):
         assert fleet.messages.count("Host edge-0 is broken") == 1
 
 
+def test_host_that_has_worked_for_a_minute_since_its_relapses_is_not_broken(play):
+    @play
+    async def _(fleet):
+        await fleet.complete()
+
+        await fleet.cause("probe", fleet.hosts[:1], length=20, times=4, pause=80)
+        await sleep(HOUR)
+
+        assert "Host edge-0 is broken" not in fleet.messages
+
+
 def test_host_that_recovers_or_only_stumbles_causes_no_new_alarm(play):
     @play
     async def _(fleet):
@@ -134,6 +145,59 @@ def test_shared_outage_costs_one_clean_soak(play, kind, length):
         assert fleet.status.phase == "Completed"
 
 
+def test_shared_crashes_do_not_accuse_the_release_but_its_own_later_ones_do(play):
+    @play
+    async def _(fleet):
+        await fleet.release({"failureTolerate": "0%"})
+
+        await fleet.cause("crash", fleet.hosts, times=4, pause=30)
+        await sleep(3 * SOAK)
+        assert fleet.status.phase == "Completed"
+        assert UNSTEADY not in fleet.messages
+
+        await fleet.cause("crash", fleet._members["canary"], times=3, pause=SOAK)
+        assert UNSTEADY in fleet.messages
+
+
+def test_host_that_is_broken_by_a_shared_outage_is_told_as_such(play):
+    @play
+    async def _(fleet):
+        await fleet.release()
+
+        await fleet.cause("probe", fleet.hosts, length=600)
+
+        assert "but that also happens on hosts without the release" in fleet.last_failure
+
+
+def test_hosts_that_could_not_see_an_outage_do_not_deny_it(play):
+    @play
+    async def _(fleet):
+        canaries = await fleet.release()
+        witness, *stopped = (host for host in fleet.hosts if host not in canaries)
+        fleet.start(fleet.cause("stop", stopped, length=SOAK))
+        await sleep(300)
+
+        await fleet.cause("probe", [*canaries, witness])
+        await sleep(3 * SOAK)
+
+        assert fleet.status.phase == "Completed"
+
+
+@pytest.mark.parametrize(("crashes", "phase"), [(1, "Completed"), (2, "RolledBack")])
+def test_failure_while_all_other_hosts_are_busy_waits_for_the_next(play, crashes, phase):
+    @play
+    async def _(fleet):
+        canaries = await fleet.release()
+        others = [host for host in fleet.hosts if host not in canaries]
+        fleet.start(fleet.cause("restart", others, times=12, pause=10))
+        await sleep(30)
+
+        await fleet.cause("crash", canaries, times=crashes, pause=SOAK / 2)
+        await sleep(3 * SOAK)
+
+        assert fleet.status.phase == phase
+
+
 @pytest.mark.parametrize("kind", ["probe", "crash"])
 def test_failure_of_the_canary_alone_is_rolled_back(play, kind):
     @play
@@ -166,6 +230,21 @@ def test_one_old_failure_excuses_only_its_like(play, kind, size, fault, phase):
         await sleep(2 * SOAK)
 
         assert fleet.status.phase == phase
+
+
+@pytest.mark.parametrize("old_crashes", [1, 3])
+def test_crash_that_the_history_makes_only_possible_costs_a_second_soak(play, old_crashes):
+    @play
+    async def _(fleet):
+        await fleet.cause("crash", fleet.hosts, times=old_crashes, pause=SOAK / 2)
+        canaries = await fleet.release()
+
+        await fleet.cause("crash", canaries)
+        await sleep(SOAK + 600)
+        assert fleet.status.updated == 1
+
+        await sleep(SOAK)
+        assert fleet.status.phase == "Completed"
 
 
 def test_doubt_that_lasts_is_told_once(play):

@@ -168,7 +168,7 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
         sim.run()
     assert (sim.status.reason, sim.status.failure, sim.started_in("rest")) == ("HealthUnknown", None, [])
     assert sim.status.waiting.endswith(
-        "no past to compare with; if that is their habit, end the soak: beehive rollout promote north"
+        "no history to compare with; if that is their habit, end the soak: beehive rollout promote north"
     )
     sim.annotate(actions.promote(sim.rollout))
     sim.run()
@@ -324,6 +324,20 @@ def test_upgrade_of_another_target_that_takes_the_node_down_is_not_blamed_on_thi
     sim.run()
     sim.run(SOAK)
     assert (sim.status.phase, sim.hosts["a"].program().version) == ("Completed", NEW)
+
+
+@pytest.mark.parametrize(("others", "phase"), [("Healthy", "Progressing"), ("Degraded", "Completed")])
+def test_probe_that_never_passes_holds_the_stage_only_if_it_passes_on_other_hosts(others, phase):
+    sim = soaking()
+    for name in sim.hosts:
+        broker(sim, name).health = {"state": others}
+    broker(sim).health = {"state": "Degraded", "reason": "fails probe ready"}
+
+    sim.run()
+    sim.run(2 * SOAK)
+
+    assert sim.status.phase == phase
+    assert ("passes on the hosts without the release" in sim.status.waiting) is (others == "Healthy")
 
 
 def test_node_that_is_not_ready_counts_only_once_its_agent_has_answered():
