@@ -205,6 +205,11 @@ def can_understand(spec: NodeUpgradeJobSpec, features: tuple[str, ...]) -> bool:
     return kind_of(spec).feature in ("", *features)
 
 
+def outcome_of(job: NodeUpgradeJob) -> str:
+    """Return the word for a Successful node of this job."""
+    return "rolled back" if job.spec.is_rollback else kind_of(job).done
+
+
 def reference(job: NodeUpgradeJob) -> str:
     """Return the job's name for commands: `NAME` for an upgrade, and `SHORTNAME/NAME` for any other kind."""
     kind = kind_of(job)

@@ -84,7 +84,7 @@ def remove(where: Cluster, name: str, yes: bool, cancel: bool) -> int:
         return EXIT_FAILED
     click.echo(f"{label} was removed.")
     if member.node != "-":
-        click.echo(f"Shut its server down, and then run: kubectl delete node {member.node}")
+        click.echo(f"Shut its server down. If its Node still exists, run: kubectl delete node {member.node}")
     return EXIT_OK
 
 

@@ -531,8 +531,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The program that is upgraded by a job that names no target."""
     targets: dict[str, NamedTarget] = {}
     """Further programs by name, such as `kubelet: {allow: [registry.example/kubelet]}`. An entry can have any setting
-    of `upgrader.target`, and `enabled`, `allow`, `soak`, `startTimeout` and `stopTimeout`. docs/tasks/targets.md lists the
-    presets."""
+    of `upgrader.target`, and `enabled`, `allow`, `soak`, `startTimeout` and `stopTimeout`. docs/tasks/targets.md lists
+    the presets."""
     targets_file: str = "/etc/beehive/targets.yaml"
     """The file below `root` in which the installer lists the targets that it found. `targets` outranks it."""
     default_target: str = ""

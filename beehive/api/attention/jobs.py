@@ -21,7 +21,7 @@ from beehive.api.attention.model import (
     problem_of,
     problem_of_waits,
 )
-from beehive.api.kinds import kind_of, reference
+from beehive.api.kinds import outcome_of, reference
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.reasons import ReasonCode
@@ -34,6 +34,7 @@ from beehive.api.windows import window_state
 from beehive.environment import parse_time, rfc3339
 
 _OPEN = (api.PENDING, api.IN_PROGRESS)
+_UNDER_WAY = "a node has started, but has no result yet; before that: "
 _CONFIRMATION_SECONDS = 3600
 _CONFIRMATION_PATIENCE = 300
 """A program on the host, or a person who is there already, confirms sooner."""
@@ -68,7 +69,7 @@ def describe_end(job: NodeUpgradeJob) -> str:
     status = job.status
     if status.phase == api.COMPLETED and not status.node_status:
         return "It has selected no node."
-    text = f"{status.successful:,} {kind_of(job).done}, {status.failed + status.unknown:,} failed"
+    text = f"{status.successful:,} {outcome_of(job)}, {status.failed + status.unknown:,} failed"
     text += f", {status.skipped:,} skipped."
     for code, names in warned_nodes(status.node_status or ()).items() if status.warnings else ():
         text += f" Warning for {listed(names)}: {meaning_of(code)}."
@@ -151,8 +152,10 @@ def find_standstill(
         return None
     reported = find_reported(work, Topic.STANDSTILL, advanced_at)
     entries = [entry for job in jobs for entry in job.status.node_status or () if entry.phase in _OPEN]
+    reported = reported and replace(reported, cause=reported.cause.removeprefix(_UNDER_WAY))
     if now < _busy_until(jobs, entries):
-        return reported
+        is_under_way = any(entry.phase == api.IN_PROGRESS for entry in entries)
+        return replace(reported, cause=_UNDER_WAY + reported.cause) if reported and is_under_way else reported
 
     nodes = [objects.nodes[entry.node_name] for entry in entries if entry.node_name in objects.nodes]
     overdue = [node for node in nodes if absence.is_overdue(node, now)]

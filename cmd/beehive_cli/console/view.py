@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
-from beehive.api.kinds import UPGRADES, JobKind, kind_of
+from beehive.api.kinds import UPGRADES, JobKind, outcome_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.remarks.codes import Remark, RemarkCode, meaning_of
@@ -197,11 +197,6 @@ def phase_of(job: NodeUpgradeJob) -> str:
     if job.spec.abort:
         return f"{phase}, aborting"
     return f"{phase}, suspended" if job.spec.suspend else phase
-
-
-def outcome_of(job: api.NodeUpgradeJob) -> str:
-    """Return the word for a Successful node of this job."""
-    return kind_of(job).done if not job.spec.is_rollback else "rolled back"
 
 
 def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:

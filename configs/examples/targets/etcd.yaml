@@ -2,6 +2,7 @@ upgrader:
   targets:
     etcd:
       executable: /usr/local/bin/etcd
+      # Only for a single member. In a cluster, leave `database` out: a member whose data is rewound cannot rejoin.
       database: /var/lib/etcd
       allow: [registry.example/etcd]
       probes:

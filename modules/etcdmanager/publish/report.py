@@ -276,7 +276,7 @@ def _describe_problem(
         passes = f" ({silent.passes} probes)" if silent.passes > 1 else ""
         return f"{probe_problem(member, observed)}{passes}"
     if member.is_learner and not context.limits.managed:
-        return "its promotion is not up to Beehive"
+        return f"its promotion is not up to Beehive; if nothing else does it, run: etcdctl member promote {member.id:x}"
     if member.is_learner:
         promotion_text = why_not_promoted(member, observed, evaluation.facts, context.limits) or "about to be promoted"
         clock = evaluation.memory.clocks[member.id]

@@ -123,6 +123,8 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
     version = step.version
     host = step.host
     of_backup: list[str] = []
+    if spec.stop_lease_wait and not spec.rollback_keeping_data:
+        await anyio.to_thread.run_sync(restorable.check_no_member_data, host)
     if spec.from_backup:
         of_backup = await anyio.to_thread.run_sync(_check_backup, step)
     else:

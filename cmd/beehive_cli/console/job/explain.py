@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from beehive.api.kinds import kind_of, reference
+from beehive.api.kinds import kind_of, outcome_of, reference
 from beehive.api.meta import condition
 from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of
 from beehive.api.nodeupgradejob import (
@@ -26,7 +26,7 @@ from beehive.api.waits import WaitCode, waits_of
 from beehive.api.work import work_of
 from beehive.text import some
 from beehive_cli.console.output import format_duration, parse_time
-from beehive_cli.console.view import change_of, outcome_of
+from beehive_cli.console.view import change_of
 from beehive_cli.console.waits import describe_waits
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message

@@ -10,6 +10,7 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from beehive.api.kinds import outcome_of
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, UNKNOWN, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.work import work_of
@@ -23,7 +24,6 @@ from beehive_cli.console.view import (
     fitted,
     host_warnings,
     message_of,
-    outcome_of,
     replaced_files,
 )
 from beehive_cli.console.view import lines as table_lines

@@ -4,7 +4,7 @@ import bisect
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
-from beehive.api.kinds import kind_of, reference
+from beehive.api.kinds import kind_of, outcome_of, reference
 from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.work import summary_of
@@ -12,7 +12,7 @@ from beehive_cli.console.job import explain, logs
 from beehive_cli.console.job.explain import remedy
 from beehive_cli.console.job.render import entry_row
 from beehive_cli.console.output import parse_time
-from beehive_cli.console.view import details_of, host_warnings, message_of, outcome_of
+from beehive_cli.console.view import details_of, host_warnings, message_of
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of
+from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of, outcome_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
@@ -123,7 +123,7 @@ def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
 def _end_event(job: NodeUpgradeJob) -> RecordEvent:
     status = job.status
     warning = status.phase == FAILURE or not status.successful
-    text = f"{status.successful} {_done(job)}, {status.failed + status.unknown} failed, {status.skipped} skipped"
+    text = f"{status.successful} {outcome_of(job)}, {status.failed + status.unknown} failed, {status.skipped} skipped"
     event = job_event(job, status.reason or status.phase, text, warning=warning)
     return _with_stable_id(event, job, status.observed_retry)
 
@@ -188,7 +188,7 @@ def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
     if entry.phase == IN_PROGRESS:
         return Line("node dispatched", {**fields, "version": version})
     if entry.phase == SUCCESSFUL:
-        return Line(f"node {_done(job)}", {**fields, "version": version})
+        return Line(f"node {outcome_of(job)}", {**fields, "version": version})
     text = "node skipped" if entry.phase == SKIPPED else "node failed"
     fields = {**fields, "code": entry.reason_code, "reason": _message(entry, job)}
     return Line(text, fields, entry.phase != SKIPPED)
@@ -250,11 +250,7 @@ def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
 
 
 def _success(job: NodeUpgradeJob, version: str) -> str:
-    return f"{_done(job)} {summary_of(job.spec)}" if kind_of(job).work else f"{_done(job)} to {version}"
-
-
-def _done(job: NodeUpgradeJob) -> str:
-    return kind_of(job).done if not job.spec.is_rollback else "rolled back"
+    return f"{outcome_of(job)} {summary_of(job.spec)}" if kind_of(job).work else f"{outcome_of(job)} to {version}"
 
 
 def job_event(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:

@@ -51,6 +51,17 @@ def _disk(host: Host) -> Disk:
     return covered.disk_of(host.layout, viewer(host))
 
 
+def check_no_member_data(host: Host) -> None:
+    """Require that a rollback would not rewind this host's etcd member, which is one of several."""
+    for setting, named in covered.named_paths(host.config.target):
+        if view.seen(host.layout.below(named) / "member/wal").is_dir():
+            raise RejectedError(
+                f"{named} in {host.layout.setting}.{setting} holds the data of an etcd member, "
+                "which could not rejoin its cluster after a rollback",
+                "take that path out of the target, and run: systemctl restart beehive-edge",
+            )
+
+
 def check_paths(host: Host) -> None:
     """Require that a rollback could put back all that the target names. Raises RejectedError with the remedy."""
     try:

@@ -110,6 +110,17 @@ def test_reported_problem_outlasts_a_closed_window_and_a_retry_but_not_progress(
     assert topics(4 * HOUR, job(an_entry("a", "Pending"), an_entry("b", "Successful", since=later), **spec)) == []
 
 
+def test_reported_problem_says_that_a_node_has_started_since():
+    reported = Condition(
+        type="NeedsAttention", status="True", reason="Standstill", message="etcd needs it", last_transition_time=THEN
+    )
+    work = job(an_entry(since=rfc3339(START + HOUR)), conditions=(reported,))
+
+    (problem,) = find_problems(objects_of(work), START + HOUR)
+
+    assert problem.cause == "a node has started, but has no result yet; before that: etcd needs it"
+
+
 def test_retry_of_a_rollouts_node_is_no_progress():
     old = rollout(reason="Retrying").status
     assert with_progress_time(old, replace(old, reason="Upgrading", last_job=2), START + 9).progress_time == THEN

@@ -114,7 +114,8 @@ def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now
         reason = codes.one_line(f"{reason}: {without_heading.removesuffix('.')}")
     if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
         size = "one voter" if verdict.voters == 1 else "two voters"
-        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"
+        remedy = "use" if verdict.voters == 1 else "add or promote a third, or accept the outage and use"
+        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; {remedy} {_OVERRIDE}"
     return Wait(WaitCode.ETCD, reason, verdict.valid_until, codes.QUORUM_AT_RISK)
 
 

@@ -20,7 +20,12 @@ def of(*arguments):
         (of(), {}, "InProgress", "one at a time, when etcd can spare it"),
         (of(THREE, {**WELL, 3: DEAD}), {}, "Pending", "etcd needs this node for its quorum"),
         (of(THREE[:1]), {}, "Pending", "etcd has only one voter, so it loses its quorum while this node restarts; use"),
-        (of(THREE[:2]), {}, "Pending", "etcd has only two voters"),
+        (
+            of(THREE[:2]),
+            {},
+            "Pending",
+            "etcd has only two voters, so it loses its quorum while this node restarts; add",
+        ),
         (of(THREE[:1]), {"allow_quorum_loss": True}, "InProgress", "one at a time, even if etcd loses its quorum"),
         (no_verdict("nobody probes", {}, ("server-1",)), {}, "Pending", "it is not known whether etcd needs it"),
     ],

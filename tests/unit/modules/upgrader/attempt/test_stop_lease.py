@@ -76,6 +76,19 @@ async def test_rollback_that_the_cloud_requests_needs_a_yes_too(edge):
         assert ran(host) == ["beforeStop", "afterStart"] * 2 + ["beforeStop", "afterRollback"]
 
 
+@pytest.mark.parametrize("is_one_of_several", [True, False])
+async def test_member_whose_log_a_rollback_would_rewind_fails_the_check(edge, is_one_of_several):
+    host = edge()
+    (host.layout.root / "var/lib/etcd/member/wal").mkdir(parents=True)
+    target = replace(host.config.target, files=("/var/lib/etcd",))
+    async with alone(upgrader(host, target=target)) as peers:
+        await peers.send(run_step("Check", stop_lease_wait=55.0 * is_one_of_several))
+        checked = await peers.receive(StepDone, 60)
+
+    assert checked.ok is not is_one_of_several
+    assert ("holds the data of an etcd member" in checked.reason) is is_one_of_several
+
+
 def test_host_without_an_answer_is_not_rebooted(tmp_path):
     host = MemoryHost(tmp_path, target=replace(FILE, hooks=HOOKS))
     write_request(host.files, host.layout, replace(request_of(host.record().plan, host.config), stop_lease_wait=0.2))
