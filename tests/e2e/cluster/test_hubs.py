@@ -1,4 +1,4 @@
-"""docs/tasks/scaling.md, typed word for word: two hubs and three NATS servers as real Pods, and a new controller in a job.
+"""docs/tasks/scaling.md, word for word: two hubs and three NATS servers as real Pods, and a new controller in a job.
 
 The official NATS image is out of reach, so the registry serves one of that name with the real nats-server in it. The
 test leaves the hosts connected to the leader again, with their former kubelets.

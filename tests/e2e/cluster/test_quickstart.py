@@ -1,4 +1,4 @@
-"""docs/first-hour/quickstart.md, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
+"""The quick start, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
 
 The tests share one installation. Each leaves edge-7 and edge-8 at the old version, and the last one uninstalls Beehive.
 """

@@ -1,4 +1,4 @@
-"""Runs the commands in docs/install/install.md verbatim, on a fresh host and against a cloud on the documented ports."""
+"""Runs docs/install/install.md verbatim, on a fresh host and against a cloud on the documented ports."""
 
 import re
 import shutil

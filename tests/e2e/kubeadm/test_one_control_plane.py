@@ -1,4 +1,4 @@
-"""docs/tasks/kubeadm.md with one control-plane node and one worker. The tests share one rollout, and run in this order."""
+"""docs/tasks/kubeadm.md with one control plane and one worker. The tests share one rollout, and run in this order."""
 
 import contextlib
 import hashlib

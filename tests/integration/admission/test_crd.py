@@ -343,7 +343,7 @@ def test_metadata_of_job_stored_before_the_rules_can_change(jobs: ApiServer) -> 
     labelled = {"metadata": {"labels": {"a": "b"}, "finalizers": None}}
     answer = jobs.request("PATCH", f"{JOBS}/one", labelled, kind="application/merge-patch+json")
     if int(jobs.request("GET", "/version").json()["minor"]) < 30:
-        # Without validation ratcheting it is refused; docs/install/beside-kubeedge.md says to delete such jobs beforehand.
+        # Without validation ratcheting it is refused; docs/install/beside-kubeedge.md says to delete such jobs first.
         assert answer.status == 422, answer.body
         jobs.etcd.ctl("del", "/registry/operations.kubeedge.io/nodeupgradejobs/one")
     else:

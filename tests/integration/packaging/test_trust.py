@@ -1,4 +1,4 @@
-"""The first table of docs/run/security.md, tried sentence by sentence with the chart's accounts on a real API server."""
+"""The first table of docs/run/security.md, tried row by row with the chart's accounts on a real API server."""
 
 import itertools
 import json

@@ -35,7 +35,7 @@ def publish(cluster: Cluster, version: str) -> None:
 
 
 class CloudCore:
-    """CloudCore next to the control plane, with its task manager switched off as docs/install/beside-kubeedge.md says."""
+    """CloudCore next to the control plane, with its task manager off as docs/install/beside-kubeedge.md says."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, directory = cluster, cluster.directory

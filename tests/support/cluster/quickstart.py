@@ -1,4 +1,4 @@
-"""The steps of docs/first-hour/quickstart.md that install Beehive, typed as they stand there, and those of a manual install."""
+"""The steps of the quick start that install Beehive, typed as they stand there, and those of a manual install."""
 
 import json
 from typing import Any
@@ -27,7 +27,7 @@ def install(workstation: Workstation) -> str:
 
 
 def install_by_hand(workstation: Workstation, node: Node) -> str:
-    """Create a token and run the installer on the host, as docs/install/install.md says. Return what was printed there."""
+    """Create a token and run the installer on the host, as docs/install/install.md says. Return its output."""
     token, installer = blocks("install.md", "Edge hosts")[:2]
     workstation.type(token)
     node.receive(workstation.edge_file, workstation.clone / "join.token")

@@ -15,32 +15,32 @@ from beehive.api.openapi import Schema
 _INTRODUCTION = """\
 # NodeUpgradeJob reference
 
-A NodeUpgradeJob (`operations.kubeedge.io/v1alpha2`, short name `nuj`) is cluster-scoped. [Concepts](../first-hour/concepts.md)
-explains how one runs, [reason codes](reasons.md) lists the results, and `configs/examples` has manifests. `make docs`
-generates this page from the CRD.
+A NodeUpgradeJob (`operations.kubeedge.io/v1alpha2`, short name `nuj`) is cluster-scoped.
+[Concepts](../first-hour/concepts.md) explains how one runs, [reason codes](reasons.md) lists the results, and
+`configs/examples` has manifests. `make docs` generates this page from the CRD.
 """
 _ROLLOUT_INTRODUCTION = """\
 # NodeRollout reference
 
-A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scoped. [Rollouts](../tasks/rollouts.md) explains how
-one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
-{excluded}.
+A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scoped.
+[Rollouts](../tasks/rollouts.md) explains how one runs. `template` has the fields of a [job's spec](nodeupgradejob.md),
+except {excluded}.
 `status.builds` is as in a job. `make docs` generates this page from the CRD.
 """
 _POLICY_INTRODUCTION = """\
 # NodeRebootPolicy reference
 
-A NodeRebootPolicy (`beehive.kubeedge.io/v1alpha1`, short name `nrp`) is cluster-scoped. [Reboots](../tasks/reboots.md) explains
-how one runs. `template` has the fields of a [NodeRebootJob](nodeupgradejob.md#noderebootjob), except
-{excluded}.
+A NodeRebootPolicy (`beehive.kubeedge.io/v1alpha1`, short name `nrp`) is cluster-scoped.
+[Reboots](../tasks/reboots.md) explains how one runs. `template` has the fields of a
+[NodeRebootJob](nodeupgradejob.md#noderebootjob), except {excluded}.
 `make docs` generates this page from the CRD.
 """
 _V1ALPHA1_INTRODUCTION = """\
 # NodeUpgradeJob v1alpha1 reference
 
-`operations.kubeedge.io/v1alpha1` is the API version of [KubeEdge's design](../guarantees/kubeedge-compatibility.md). Every job can be
-read and written in it, although only [v1alpha2](nodeupgradejob.md) is stored. It is served while Beehive's webhooks are
-on. `make docs` generates this page from the CRD.
+`operations.kubeedge.io/v1alpha1` is the API version of [KubeEdge's design](../guarantees/kubeedge-compatibility.md).
+Every job can be read and written in it, although only [v1alpha2](nodeupgradejob.md) is stored. It is served while
+Beehive's webhooks are on. `make docs` generates this page from the CRD.
 """
 _STANDARD = ("labelSelector", "selector", "conditions")
 """The fields with one of Kubernetes' own types, whose parts are not listed."""

@@ -117,7 +117,9 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         "reference/noderebootpolicy.md": crd_reference.policy_page(),
         "reference/commands.md": commands.page(),
         "design/host-state-machine.md": state_machine.page(),
-        "reference/events.md": events.page({mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}),
+        "reference/events.md": events.page(
+            {mode: routes.declared(registry, mode) for mode in ("cloud", "hub", "edge")}
+        ),
         "reference/metrics.md": metrics(registry),
         "guarantees/platforms.md": platforms.page(),
         "reference/reasons.md": reasons(),

@@ -1,4 +1,4 @@
-"""Writes the table of docs/guarantees/platforms.md that says which versions were run, from `tests/support/servers/versions.py`."""
+"""Writes the table of docs/guarantees/platforms.md that says which versions were run, from `servers/versions.py`."""
 
 import re
 

@@ -1,8 +1,8 @@
 """Three servers whose kube-apiserver stores its data in their own etcd, as on every K3s and kubeadm cluster.
 
 Each server is an edge host with a real agent. Its etcd member is a child of the program that a job upgrades, so an
-upgrade stops the member, as it does on K3s. `Servers.deploy` runs Beehive in one of the ways that docs/run/etcd.md lists,
-from the shipped settings, with only addresses, paths and periods replaced.
+upgrade stops the member, as it does on K3s. `Servers.deploy` runs Beehive in one of the ways that docs/run/etcd.md
+lists, from the shipped settings, with only addresses, paths and periods replaced.
 """
 
 import contextlib

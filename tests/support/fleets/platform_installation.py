@@ -20,8 +20,8 @@ from shipping.manifests import CHART, render
 from tests import TOP
 from tests.support.fleets.installed_chart import add_pod, helm
 from tests.support.fleets.real_agents import NEW, OLD, beehive
-from tests.support.servers.apiserver import ApiServer
 from tests.support.manual.docs import text_of
+from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, POLICY_APISERVER, build
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.nats import nats_cluster

@@ -55,7 +55,7 @@ class Fleet:
         program = self._build(version, variant, schema=schema)
         self.registry.push(REPOSITORY, version, installation_package(program))
 
-    def add_host(self, name: str, *, schema: int, online: bool = True) -> Host:
+    def add_host(self, name: str, *, schema: int, online: bool = True, targets: dict | None = None) -> Host:
         """Add and join a host that runs the old program. Start its agent if `online` is true."""
         source = {
             "images": {"insecureHosts": [self.registry.address], "allow": [f"{self.registry.address}/{REPOSITORY}"]},
@@ -63,6 +63,7 @@ class Fleet:
                 "database": "/var/lib/kubeedge/schema",
                 "start": ["{executable}", "--state", "{root}/var/lib/kubeedge"],
             },
+            **({"targets": targets} if targets else {}),
         }
         host = Host(name, self._directory / "hosts" / name, self.cloud, source)
         self.hosts[name] = host

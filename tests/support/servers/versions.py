@@ -34,4 +34,4 @@ def numbers(version: str) -> tuple[int, ...]:
 
 
 HAS_POLICIES = numbers(API_SERVER) >= (1, 30)
-"""Whether the API servers have admission policies. Otherwise the tests leave those out, as docs/install/install.md says."""
+"""Whether the API servers have admission policies. Otherwise the tests leave those out, as the manual says."""
