@@ -562,7 +562,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long a service that has failed may take to stop before it is killed, unless its unit raises
     `TimeoutStopSec`. A healthy one has as long as its unit and the job's `timeoutSeconds` allow."""
     version_timeout: Duration = Duration(10)
-    """How long a program may take to print its version, if it has to be run for that."""
+    """How long a program may take to print its version, if it has to be run for that. One that is still using the
+    CPU or the disk gets up to six times as long."""
     allow_reboot: bool = False
     """Whether `beehive node reboot` may reboot this host. A target's `reboot` does not depend on it."""
     reboot_timeout: Duration = Duration(900)

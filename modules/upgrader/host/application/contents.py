@@ -72,11 +72,24 @@ def is_code(name: str, place: str) -> bool:
     """Return whether a program could load or run the file with this path, whose content is at `place`."""
     if name.endswith(_LOADED_SUFFIXES) or _LIBRARY.search(name):
         return True
+    return _read_head(place, needs_mode=0o111).startswith((b"#!", b"\x7fELF"))
+
+
+def only_looks_like_code(name: str, place: str) -> bool:
+    """Return whether a file with TypeScript's suffix is no text, such as a Java trust store or a video.
+
+    `is_code` must not leave these out, because the recorded versions depend on it.
+    """
+    return name.endswith(".ts") and not _LIBRARY.search(name) and b"\0" in _read_head(place, needs_mode=0o777)
+
+
+def _read_head(place: str, needs_mode: int) -> bytes:
+    """Return the beginning of a regular file that has one of these permissions, and otherwise nothing."""
     status = status_of(place)
-    if status is None or not stat.S_ISREG(status.st_mode) or not status.st_mode & 0o111:
-        return False
+    if status is None or not stat.S_ISREG(status.st_mode) or not status.st_mode & needs_mode:
+        return b""
     with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
-        return file.read(4).startswith((b"#!", b"\x7fELF"))
+        return file.read(4096)
 
 
 def staged_contents(staged: Path) -> dict[str, str]:

@@ -65,7 +65,9 @@ class Tree:
 
     def is_code(self, path: str, place: str = "") -> bool:
         """Return whether the installed file, or its counterpart at `place`, could be loaded or run."""
-        return contents.is_code(self.label(path), place or self.at(path))
+        name = self.label(path)
+        place = place or self.at(path)
+        return contents.is_code(name, place) and not contents.only_looks_like_code(name, place)
 
     def destination(self, path: str) -> str | None:
         """Return where in the tree a symlink leads, or None if it leads out of it."""

@@ -19,6 +19,7 @@ from modules.upgrader.host import view
 from modules.upgrader.host.execution.root_shell import HostParts, RootShell
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program.version_probe import (
+    MAX_TIMEOUTS,
     Launch,
     NoVersionError,
     Printed,
@@ -218,7 +219,7 @@ def _staged_entries(layout: Layout, staged: str) -> dict[Path, Path]:
 
 def _outside_sandbox(host: HostParts, module: str, variables: dict[str, str]) -> Printed | str:
     environment = COMMAND_ENVIRONMENT | variables | {"PYTHONPATH": str(Path(modules.__file__).parents[1])}
-    timeout = host.config.version_timeout + _UNIT_START
+    timeout = MAX_TIMEOUTS * host.config.version_timeout + _UNIT_START
     try:
         output = RootShell(host, "version").run(module_command(module), environment, timeout).text
     except OSError as error:

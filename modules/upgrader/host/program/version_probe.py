@@ -19,6 +19,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.files import read_bytes
 from modules.clients.linux import syscalls
 from modules.clients.linux.kill import kill_group
 from modules.upgrader.config import Target
@@ -33,6 +34,8 @@ _PROBE_UID = 65527
 """A UID that owns nothing: above systemd's dynamic users (up to 65519), below 65532 of distroless images."""
 _MAX_OUTPUT = 64 * 1024
 _BUSY_RETRY_DELAY = 0.05
+MAX_TIMEOUTS = 6
+"""A program that is still working, as on a slow or busy host, may take so many times its timeout."""
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"HOME": "/"}
 USUAL_ARGUMENTS = (("--version",), ("version",), ("-v",), ("-V",), ("-version",))
 
@@ -238,7 +241,7 @@ def printed_by(launch: Launch, timeout: float, descriptors: Sequence[int] = ()) 
     with confinement() as confine:
         child = _start_child(descriptors, launch, timeout, user, confine)
     try:
-        output, in_time = _read(child, time.monotonic() + timeout)
+        output, in_time = _read(child, timeout)
     finally:
         named_words = 2 if descriptors else 1  # An error names a program that was opened with its first argument.
         _end(child, " ".join(launch.command[:named_words]), user)
@@ -299,15 +302,32 @@ def _start_child(
         time.sleep(_BUSY_RETRY_DELAY)
 
 
-def _read(child: "subprocess.Popen[bytes]", deadline: float) -> tuple[str, bool]:
+def _is_working(group: int) -> bool:
+    """Return whether a thread of this process group runs, or waits for a CPU or a disk."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            threads = (process / "task").iterdir() if os.getpgid(int(process.name)) == group else ()
+            states = (read_bytes(thread / "stat").rpartition(b") ")[2][:1] for thread in threads)
+            if any(state in (b"R", b"D") for state in states):
+                return True
+    return False
+
+
+def _read(child: "subprocess.Popen[bytes]", timeout: float) -> tuple[str, bool]:
     """Read the child's output until EOF, the size limit or the deadline. Also return whether the deadline was met."""
     assert child.stdout is not None
     output = b""
+    deadline = time.monotonic() + timeout
+    last_deadline = deadline + (MAX_TIMEOUTS - 1) * timeout
     with selectors.DefaultSelector() as selector:
         selector.register(child.stdout, selectors.EVENT_READ)
         while len(output) < _MAX_OUTPUT:
-            if not selector.select(max(0.0, deadline - time.monotonic())):
-                return output.decode("utf-8", "replace"), False
+            if not selector.select(min(timeout / 20, max(0.0, deadline - time.monotonic()))):
+                if time.monotonic() >= deadline:
+                    return output.decode("utf-8", "replace"), False
+                if _is_working(child.pid):
+                    deadline = min(last_deadline, max(deadline, time.monotonic() + timeout / 2))
+                continue
             piece = os.read(child.stdout.fileno(), _MAX_OUTPUT)
             if not piece:
                 break

@@ -140,12 +140,19 @@ def test_launchers_of_a_virtual_environment_start_its_installed_python(shop):
         ({"lib/a-1.0.jar": "patched"}, NEW, "lib/a-1.0.jar: changed on this host and in the release"),
         ({}, {"notes": "theirs"}, "notes: no release brought it"),
         ({}, {"var/db/model.js": "2"}, "var/db/model.js: code that a named directory or pattern keeps out"),
+        ({}, {"var/db/model.ts": "2"}, "var/db/model.ts: code that a named directory or pattern keeps out"),
     ],
 )
 def test_release_that_would_displace_the_users_files_is_refused_before_the_stop(shop, installed, release, problem):
     shop.lay(installed)
     assert f"{TOP}/{problem}" in upgrade(shop, SECOND, release).reason
     assert (shop.memory.starts, shop.contents()) == ([FIRST], USERS | OLD | installed)
+
+
+def test_trust_store_is_not_taken_for_typescript(shop):
+    result = upgrade(shop, SECOND, NEW | {"var/db/client.ts": "\0\0\0\2"})
+
+    assert result.to_version == SECOND
 
 
 @pytest.mark.parametrize(

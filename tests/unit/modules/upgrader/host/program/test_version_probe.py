@@ -83,6 +83,15 @@ def test_program_without_a_version_is_rejected_in_time(program: Callable[[str], 
         version_of(program(text), 0.3)
 
 
+@pytest.mark.slow
+def test_program_that_is_only_slow_gets_more_time_but_not_for_ever(program: Callable[[str], Path]) -> None:
+    slow = 'end=$(($(date +%s) + 4)); while [ "$(date +%s)" -lt $end ]; do :; done; echo v1.2.3'
+    assert version_of(program(slow), 2) == "v1.2.3"
+
+    with pytest.raises(RejectedError, match="timed out"):
+        version_of(program("while :; do :; done"), 0.2)
+
+
 @pytest.mark.root(reason="it needs pgrep")
 def test_endless_output_is_limited_and_children_are_killed(program: Callable[[str], Path]) -> None:
     marker = "31.4159"
