@@ -150,12 +150,10 @@ def find_standstill(
     since = advanced_at + (spec.pause_seconds or 0)
     if now < since + PATIENCE or _is_suspended(work, jobs):
         return None
-    reported = find_reported(work, Topic.STANDSTILL, advanced_at)
     entries = [entry for job in jobs for entry in job.status.node_status or () if entry.phase in _OPEN]
-    reported = reported and replace(reported, cause=reported.cause.removeprefix(_UNDER_WAY))
+    reported = _find_reported_standstill(work, advanced_at, entries)
     if now < _busy_until(jobs, entries):
-        is_under_way = any(entry.phase == api.IN_PROGRESS for entry in entries)
-        return replace(reported, cause=_UNDER_WAY + reported.cause) if reported and is_under_way else reported
+        return reported
 
     nodes = [objects.nodes[entry.node_name] for entry in entries if entry.node_name in objects.nodes]
     overdue = [node for node in nodes if absence.is_overdue(node, now)]
@@ -164,6 +162,13 @@ def find_standstill(
     if nodes and not _could_start_any(nodes, jobs, since, objects, now):
         return reported or _find_missed(work, nodes, jobs, since, objects, now)
     return problem_of_waits(work, Topic.STANDSTILL, since)
+
+
+def _find_reported_standstill(work: Work, advanced_at: float, entries: Sequence[NodeEntry]) -> Problem | None:
+    """A start is no progress, because the node may have to wait again. But it outdates the reported cause."""
+    reported = find_reported(work, Topic.STANDSTILL, advanced_at)
+    prefix = _UNDER_WAY if any(entry.phase == api.IN_PROGRESS for entry in entries) else ""
+    return replace(reported, cause=prefix + reported.cause.removeprefix(_UNDER_WAY)) if reported else None
 
 
 def _find_missed(

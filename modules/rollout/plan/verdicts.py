@@ -253,15 +253,18 @@ class SoakJudge:
             return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
         if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):
             return Verdict(Finding.UNKNOWN, unknown, self._end if self._now < self._end else math.inf)
-        if health.state == DEGRADED and self._length and self._are_others_healthy():  # A promotion accepts that.
+        if self._fails_probe_alone(health):
             return Verdict(Finding.UNKNOWN, f"{health.reason}, which passes on the hosts without the release")
         if is_suspected or not _has_answered(seen, health, due):
             return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
         return Verdict(Finding.PROVED, due=0.0)
 
-    def _are_others_healthy(self) -> bool:
+    def _fails_probe_alone(self, health: Health) -> bool:
+        """Return whether a probe has never passed here, unlike on most other hosts. A promotion accepts that."""
+        if health.state != DEGRADED or not self._length:
+            return False
         healths = [self._snapshot.nodes[name].health for name in comparisons.list_witnesses(self._snapshot)]
-        return 2 * sum(health is not None and health.state == HEALTHY for health in healths) > len(healths)
+        return 2 * sum(other is not None and other.state == HEALTHY for other in healths) > len(healths)
 
 
 def _has_answered(seen: ObservedNode, health: Health, due: float) -> bool:
