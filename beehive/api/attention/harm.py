@@ -1,5 +1,7 @@
 """Warn of a release under which more hosts than are tolerated keep failing, although each of them recovers."""
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
 from beehive.api import blame
@@ -14,6 +16,8 @@ from beehive.api.tolerance import weigh
 from beehive.api.version import same
 from beehive.api.warnings import listed
 
+_SAME_TIME = 120
+
 
 def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     """Return one problem for the whole revision. It lists no hosts, so that a further one causes no message."""
@@ -27,8 +31,8 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     compared = {comparison.name: comparison for comparison in status.comparisons or ()}
     own = ((name, _without_shared(health, compared.get(name))) for name, health in healths if health)
     harmed = {name: health for name, health in own if health.harm}
-    is_single_event = sum(1 + health.harm_repeats for health in harmed.values()) < 2
-    if is_single_event or weigh(rollout.spec.template.failure_tolerate, len(harmed), status.updated).is_within:
+    is_tolerated = weigh(rollout.spec.template.failure_tolerate, len(harmed), status.updated).is_within
+    if is_tolerated or _is_single_event(harmed.values()):
         return None
     names = sorted(harmed)
     first = harmed[names[0]]
@@ -41,13 +45,19 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     return replace(problem, remedy=remedy, occurrence=str(status.revision))
 
 
+def _is_single_event(healths: Collection[Health]) -> bool:
+    """Return whether the hosts have failed only once, and together, as they do when their database is away."""
+    times = [health.failed_at for health in healths] or [0]
+    return not any(health.harm_repeats for health in healths) and max(times) - min(times) <= _SAME_TIME
+
+
 def _without_shared(health: Health, comparison: Comparison | None) -> Health:
     """Take back the failures that the hosts without the release had too, of which an agent cannot know."""
     kind = next((kind for kind, noun in blame.FAULTS.items() if noun == health.harm), None)
     if kind is None or comparison is None or not comparison.shared.get(kind):
         return health
     own = comparison.counted.get(kind, 0) - comparison.shared[kind]
-    return replace(health, harm=health.harm if own > 0 else "", harm_repeats=own > 1)
+    return replace(health, harm=health.harm if own > 0 else "", harm_repeats=health.harm_repeats and own > 1)
 
 
 def _may_be_harmed(node: Node) -> bool:

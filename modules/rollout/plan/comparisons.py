@@ -130,7 +130,9 @@ class _Judge:
             if new > 0:
                 alike = blame.count_shared(kind, new, health, others)
                 shared[kind] = shared.get(kind, 0) + alike
-                excuse = blame.SHARED if alike == new else self._find_habit(kind, total - shared[kind], health, others)
+                # The crashes of one outage are no habit of the hosts that have shared it.
+                typical = () if shared[kind] else others
+                excuse = blame.SHARED if alike == new else self._find_habit(kind, total - shared[kind], health, typical)
                 is_unknown = not excuse and blame.were_all_busy(kind, health, others, has_unanswered=has_unanswered)
                 excuses.append(blame.NOT_COMPARED if is_unknown else excuse)
         if not excuses and entry.counted:  # A power cut has lost some counts.

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api import blame, proof, readiness
 from beehive.api.health import NOT_CONNECTED
-from beehive.api.inventory import DEGRADED, HEALTHY, Health
+from beehive.api.inventory import DEGRADED, HEALTHY, UNHEALTHY, Health
 from beehive.api.noderollout import Comparison, NodeSoak, StageStatus
 from beehive.api.presence import Presence
 from beehive.environment import parse_time, rfc3339
@@ -20,6 +20,8 @@ from modules.rollout.plan.observe import ObservedNode
 from modules.rollout.plan.old_agents import Reader, Reading, time_recovery
 
 UNANSWERED = "its agent has not answered"
+_HAVE_PASSED = (HEALTHY, UNHEALTHY)
+"""The states of a target whose probes have passed, even if an outage makes them fail now."""
 _MAX_TIMED = 500
 """About how many hosts of a stage the status remembers. In a larger stage they are a sample."""
 
@@ -254,17 +256,17 @@ class SoakJudge:
         if unknown := _explain_unknown(seen, health, is_online=name in self._snapshot.observed.online):
             return Verdict(Finding.UNKNOWN, unknown, self._end if self._now < self._end else math.inf)
         if self._fails_probe_alone(health):
-            return Verdict(Finding.UNKNOWN, f"{health.reason}, which passes on the hosts without the release")
+            return Verdict(Finding.UNKNOWN, f"{health.reason}, which has passed on the hosts without the release")
         if is_suspected or not _has_answered(seen, health, due):
             return Verdict(Finding.INTERRUPTED, excess, due) if excess else Verdict(Finding.ASKED, UNANSWERED, due)
         return Verdict(Finding.PROVED, due=0.0)
 
     def _fails_probe_alone(self, health: Health) -> bool:
-        """Return whether a probe has never passed here, unlike on most other hosts. A promotion accepts that."""
+        """Return whether a probe has not passed since the upgrade, unlike on most others. A promotion accepts that."""
         if health.state != DEGRADED or not self._length:
             return False
         healths = [self._snapshot.nodes[name].health for name in comparisons.list_witnesses(self._snapshot)]
-        return 2 * sum(other is not None and other.state == HEALTHY for other in healths) > len(healths)
+        return 2 * sum(other is not None and other.state in _HAVE_PASSED for other in healths) > len(healths)
 
 
 def _has_answered(seen: ObservedNode, health: Health, due: float) -> bool:

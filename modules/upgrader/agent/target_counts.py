@@ -85,6 +85,10 @@ class TargetCounts(Struct):
     since_reboot: ChangeCounts | None = None
     harm_ends: dict[str, int] = {}
     """By kind of event that clearly exceeds the past, the running time in `since` until which that is reported."""
+    crash_bursts: int = 0
+    """How often it has crashed under this release, with the restarts of one outage counted once."""
+    crash_burst_began: int = 0
+    """The running time in `since` at the first crash of the last burst."""
 
     def note_own_reboot(self) -> None:
         """Begin the counts by which a reboot policy judges the new kernel."""
@@ -101,6 +105,7 @@ class TargetCounts(Struct):
         self.recent = {}
         self.series_ends = {}
         self.harm_ends = {}
+        self.crash_bursts = 0
         if not (was_withdrawn or is_suspect):
             self.past = _join_short([*self.past, *self.weeks])[-_KEPT_WEEKS:]
         self.past = self.past or [_Week()]
@@ -123,6 +128,10 @@ class TargetCounts(Struct):
         for kind in INTERRUPTIONS:
             if number := getattr(counts, kind):
                 self._note_recent(kind, number)
+        is_in_burst = self.crash_bursts and self.since.seconds <= self.crash_burst_began + BURST_LENGTHS[0]
+        if counts.crashes > 0 and not is_in_burst:
+            self.crash_bursts += 1
+            self.crash_burst_began = self.since.seconds
         for kind in _HARMS:
             if self.past and getattr(counts, kind) > 0:
                 self._note_harm(kind)
@@ -145,11 +154,15 @@ class TargetCounts(Struct):
     def find_harm(self) -> tuple[str, bool]:
         """Return the values for `Health.harm` and `Health.harm_repeats`."""
         harms = (
-            (noun, sum(getattr(week.counts, kind) for week in self.weeks[-3:]) > 1)
+            (noun, self._has_repeated(kind))
             for kind, noun in _HARMS.items()
             if self.since.seconds < self.harm_ends.get(kind, 0)
         )
         return max(harms, key=lambda harm: harm[1], default=("", False))
+
+    def _has_repeated(self, kind: str) -> bool:
+        lately: int = sum(getattr(week.counts, kind) for week in self.weeks[-3:])
+        return lately > 1 and (kind != CRASHES or self.crash_bursts > 1)
 
     def _note_recent(self, kind: str, number: int) -> None:
         """Note interruptions, or take one back. Only a series that begins in a release's first week counts."""

@@ -159,6 +159,35 @@ def test_shared_crashes_do_not_accuse_the_release_but_its_own_later_ones_do(play
         assert UNSTEADY in fleet.messages
 
 
+def test_one_outage_after_the_rollout_does_not_accuse_the_release_but_a_repetition_does(play):
+    @play
+    async def _(fleet):
+        await fleet.complete()
+
+        await fleet.cause("crash", fleet.hosts, times=4, pause=15)
+        await sleep(HOUR)
+        assert UNSTEADY not in fleet.messages
+
+        await fleet.cause("crash", fleet.hosts)
+        assert UNSTEADY in fleet.messages
+
+
+def test_shared_outage_does_not_excuse_the_canarys_later_crash(tmp_path):
+    async def script(fleet):
+        canaries = await fleet.release()
+        await fleet.cause("crash", fleet.hosts, times=8, pause=15)
+        await sleep(600)
+        assert fleet.status.failure is None
+
+        await fleet.cause("crash", canaries)
+
+        assert fleet.status.phase == "RolledBack"
+
+    new_fleet = ScriptedFleet(tmp_path, script)
+    new_fleet.past = 600
+    new_fleet.run()
+
+
 def test_host_that_is_broken_by_a_shared_outage_is_told_as_such(play):
     @play
     async def _(fleet):

@@ -326,8 +326,10 @@ def test_upgrade_of_another_target_that_takes_the_node_down_is_not_blamed_on_thi
     assert (sim.status.phase, sim.hosts["a"].program().version) == ("Completed", NEW)
 
 
-@pytest.mark.parametrize(("others", "phase"), [("Healthy", "Progressing"), ("Degraded", "Completed")])
-def test_probe_that_never_passes_holds_the_stage_only_if_it_passes_on_other_hosts(others, phase):
+@pytest.mark.parametrize(
+    ("others", "phase"), [("Healthy", "Progressing"), ("Unhealthy", "Progressing"), ("Degraded", "Completed")]
+)
+def test_probe_that_never_passes_holds_the_stage_only_if_it_has_passed_on_other_hosts(others, phase):
     sim = soaking()
     for name in sim.hosts:
         broker(sim, name).health = {"state": others}
@@ -337,7 +339,7 @@ def test_probe_that_never_passes_holds_the_stage_only_if_it_passes_on_other_host
     sim.run(2 * SOAK)
 
     assert sim.status.phase == phase
-    assert ("passes on the hosts without the release" in sim.status.waiting) is (others == "Healthy")
+    assert ("has passed on the hosts without the release" in sim.status.waiting) is (others != "Degraded")
 
 
 def test_node_that_is_not_ready_counts_only_once_its_agent_has_answered():
