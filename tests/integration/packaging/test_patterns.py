@@ -37,7 +37,7 @@ def test_both_pythons_find_the_same_matches():
     cases = pickle.dumps([(pattern.pattern, pattern.flags, generated_texts(pattern)) for _, pattern, _ in uses])
     of_distribution, of_beehive = (
         subprocess.check_output([program, "-I", "-c", PRINT_MATCHES], input=cases).splitlines()
-        for program in ("/usr/bin/python3", python.installation() / "bin/python3")
+        for program in ("/usr/bin/python3", python.interpreter())
     )
     compared = zip(uses, of_distribution, of_beehive, strict=True)
     assert [use[0] for use, first, second in compared if first != second] == []

@@ -21,6 +21,12 @@ def installation() -> Path:
     return shipped.cached(f"python-{key}", _install)
 
 
+def interpreter() -> Path:
+    """Return that Python's program without the packages, which take minutes to install."""
+    key = hashlib.sha256(repr(RUNTIME).encode()).hexdigest()[:12]
+    return shipped.cached(f"interpreter-{key}", lambda prefix: conda.install(RUNTIME, prefix, PREFIX)) / "bin/python3"
+
+
 def _install(prefix: Path) -> None:
     conda.install(RUNTIME, prefix, PREFIX)
     python, library = prefix / "bin/python3", prefix / f"lib/python{PYTHON}"
