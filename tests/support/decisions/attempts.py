@@ -90,6 +90,14 @@ def check_paths(root, target=WITH_DATA, files=None):
 
 
 @with_directory
+def check_server(root, files=None):
+    """Check the paths of an etcd server's target, in the order of a job."""
+    host = a_host(root, WITH_DATA, files or {DATA: "1"})
+    restorable.check_no_member_data(host)
+    restorable.check_paths(host)
+
+
+@with_directory
 def check_share(root, error=None):
     host = a_host(root, WITH_DATA, {DATA: "1"})
     (root / DATA).chmod(0o600)
@@ -215,6 +223,11 @@ ROWS = [
         "a named path", check_paths, {},
         LOCAL, missing={"files": {}}, empty={"target": replace(FILE, files=("/srv/app/*.db",))},
         stale={"files": {"srv/app/data": Path("gone")}}, refused={"files": {"srv/app/data": Path("data")}},
+    ),
+    row(
+        "restorable.check_no_member_data", "a named path of an etcd server", check_server, {},
+        "a path that is missing or empty holds no member's log",
+        stale={"files": {"srv/app/data/member/wal/0.wal": "1"}}, refused={"files": {"srv/app/data": Path("data")}},
     ),
     row(
         "restorable.check_companion restorable.check_owners", "a companion", check_paths,
