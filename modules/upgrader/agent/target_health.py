@@ -43,7 +43,7 @@ _CALM = 3600.0
 _MAX_COMMAND_INTERVAL = 300.0
 _LOOP = 120.0
 _MAX_RELAPSES = 1
-"""After more relapses, a service counts as back only once it has worked for `_MIN_HOLD`."""
+"""After more relapses, a service counts as back only once it has worked for longer than `_MIN_HOLD`."""
 _LASTING = 300.0
 """Seconds after which a failed probe counts again, so that a brief one in the past excuses none that lasts."""
 
@@ -178,7 +178,7 @@ class TargetHealth:
         if self.health.is_broken:
             is_idle = self.health.state == DOWN and not self._failure and (is_idle or self.health.is_idle)
             works = observed.is_working or (self.health.is_back and not observed.is_broken)
-            is_back = works and (self._relapses <= _MAX_RELAPSES or now >= self._better_since + _MIN_HOLD)
+            is_back = works and (self._relapses <= _MAX_RELAPSES or now > self._better_since + _MIN_HOLD)
             self.health = replace(self.health, is_idle=is_idle, is_back=is_back)
 
     def _excuse(self, health: Health | None, now: float) -> Health | None:
