@@ -212,6 +212,13 @@ class Endpoint:
         """Return whether a module in this process publishes the event. If none does, waiting for it never ends."""
         return self._bus.publishes(event)
 
+    def ignore(self, *events: type[Event]) -> None:
+        """Do not wake this module for these events, until the next call or a restart. Without arguments, ignore none.
+
+        Such an event can still arrive while the module is awake. The others are lost, and cause no `Lagged`.
+        """
+        self.inbox.ignored = frozenset(events)
+
     @overload
     def messages(self) -> AsyncIterator[Envelope]: ...
     @overload

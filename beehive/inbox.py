@@ -8,7 +8,7 @@ tracing needs no code path of its own.
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Container, Iterator
 from itertools import repeat
 from operator import length_hint
 from typing import Any
@@ -52,6 +52,7 @@ class Inbox:
         "closed",
         "current",
         "fast_path_limit",
+        "ignored",
         "missed",
         "owner",
         "queue",
@@ -73,6 +74,8 @@ class Inbox:
         """An iterator with one step for each unread message of the batch, which is what was queued when the owner began
         to read. Its remaining length keeps `taken` exact without a counter that each message would have to update.
         """
+        self.ignored: Container[type] = ()
+        """The types of event that the slow path drops, so that they do not wake the owner."""
         self.missed = 0
         self.stale = 0
         self.closed = False
@@ -169,7 +172,7 @@ class Inbox:
         the owner reaches the marker, and `_missing` counts the events that it stands for. `missed` is the total for
         metrics.
         """
-        if self.closed or self.accept(envelope):
+        if self.closed or type(envelope.body) in self.ignored or self.accept(envelope):
             return
         self.missed += 1
         self._missing += 1

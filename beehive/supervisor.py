@@ -96,6 +96,7 @@ class ModuleRunner:
         first instance needs none, because the supervisor waits for it in `started`.
         """
         deadline = asyncio.timeout(None)
+        self.endpoint.ignore()
         try:
             self.module = self._first or self.make()
             self._first = None

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.installation import Installation
+from beehive.api.limits import MAX_NODES
 from beehive.api.node import HISTORY, Node, NodeCondition, version_of
 
 INVENTORY = "beehive/inventory"
@@ -262,7 +263,8 @@ def _decoded(text: str) -> Inventory | None:
 
 
 _USUAL_LENGTH = 4096
-_usual = lru_cache(maxsize=4096)(_decoded)  # Every reconcile reads the inventory of each node that is in progress.
+# Every reconcile reads the inventory of each node that is in progress, so a smaller cache would never have a hit.
+_usual = lru_cache(maxsize=MAX_NODES + 1000)(_decoded)
 _long = lru_cache(maxsize=64)(_decoded)  # A node can make its own annotation very long.
 
 

@@ -12,6 +12,14 @@ _PATH = "/metadata/annotations/" + INVENTORY.replace("/", "~1")
 _LABEL_PATH = "/metadata/labels/" + OFFLINE_LABEL.replace("/", "~1")
 
 
+def needs_same_patches(old: Node, new: Node) -> bool:
+    """Return whether two states of a Node are equal in all that decides whether it needs a patch from here."""
+    before, after = old.metadata, new.metadata
+    return (before.uid, before.labels, old.status.conditions) == (after.uid, after.labels, new.status.conditions) and (
+        before.annotations or {}
+    ).get(INVENTORY) == (after.annotations or {}).get(INVENTORY)
+
+
 def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
     """Return the patch that stores the session's inventory on the Node, or None if nothing is to be written.
 

@@ -42,7 +42,13 @@ from beehive.messages.kubernetes import (
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.router import Kinds
-from modules.inventory.changes import connected_patch, disconnected_patch, inventory_patch, label_patch
+from modules.inventory.changes import (
+    connected_patch,
+    disconnected_patch,
+    inventory_patch,
+    label_patch,
+    needs_same_patches,
+)
 from modules.inventory.config import Config
 
 log = logging.getLogger(__name__)
@@ -164,10 +170,18 @@ class _Term:
             self._set_open_since(body.open_since)
         elif self._events_during_list is not None:
             self._events_during_list.append(body)
+        elif isinstance(body, NodeChanged) and self._has_no_news(body.node):
+            self._adopt(body.node)
+            return
         elif not self._stale:
             name = self._apply(body)
             self._due[name] = None
         self._wake.set()
+
+    def _has_no_news(self, node: Node) -> bool:
+        """Return whether the Node needs no new check, as after a cordon or a change of its version."""
+        known = self._nodes.get(node.metadata.name)
+        return known is not None and needs_same_patches(known, node)
 
     def _set_open_since(self, open_since: float) -> None:
         if open_since != self._open_since:

@@ -49,6 +49,7 @@ _PAUSE_PER_NODE = 0.001
 _RESTORE_SECONDS = 600.0
 """A replica that begins to lead later than this after a restore of etcd assumes that another has held the policies."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
+_FLEET_EVENTS = (NodeChanged, NodeGone, InventoryReported, NodeOffline)
 _CLOSE = (
     PatchOperation("add", "/spec/suspend", True),
     PatchOperation("add", "/metadata/labels/" + api.CLOSED_LABEL.replace("/", "~1"), "true"),
@@ -110,6 +111,7 @@ class RebootPolicyModule:
     async def run(self, endpoint: Endpoint) -> None:
         """Receive events until the inbox is closed."""
         self._endpoint = endpoint
+        endpoint.ignore(*_FLEET_EVENTS)
         await self._loop.run(endpoint, self._needs_pass)
 
     def _needs_pass(self, event: Message) -> bool:
@@ -146,7 +148,9 @@ class RebootPolicyModule:
         listed = await ask(ListRebootPolicies(fresh=is_stale), _TIMEOUT)
         self._policies = [policy for policy in listed.items if not policy.metadata.deletion_timestamp]
         if not self._policies:
+            self._endpoint.ignore(*_FLEET_EVENTS)
             return []
+        self._endpoint.ignore()
         if listed.problem:
             return [listed.problem]
         jobs = (await ask(ListJobs(fresh=self._needs_fresh_jobs, all_kinds=True), _TIMEOUT)).items

@@ -9,6 +9,8 @@ from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import ListNodes, NodeChanged, NodeGone, StoreRestored
 from beehive.module import Endpoint
 
+FLEET_EVENTS = (NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported)
+
 
 class _Seen(NamedTuple):
     """A session, with its inventory if the event or the list had one."""

@@ -34,7 +34,7 @@ from beehive.messages.kubernetes import (
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus
 from beehive.module import Endpoint
 from modules.rollout.checks import Checks
-from modules.rollout.fleet import FleetView
+from modules.rollout.fleet import FLEET_EVENTS, FleetView
 from modules.rollout.lookups import Lookups
 from modules.rollout.plan import jobs as job_rules
 from modules.rollout.plan.claims import Claims
@@ -112,6 +112,7 @@ class Reconciler:
         self._lookups.want([lookup for lookups in self._wanted_lookups.values() for lookup in lookups])
 
     def _forget_fleet(self) -> None:
+        self._endpoint.ignore(*FLEET_EVENTS)
         self.fleet = FleetView()
         self._claims = Claims()
         self._indexes = {}
@@ -199,6 +200,7 @@ class Reconciler:
         """Tell each rollout's indexes which nodes have changed, and return the claims by UID."""
         if fresh:
             self.fleet.relist()
+        self._endpoint.ignore()
         changed = await self.fleet.refresh(self._endpoint, _TIMEOUT)
         self.node_count = len(self.fleet.nodes)
         self._indexes = {

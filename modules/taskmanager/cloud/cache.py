@@ -130,6 +130,8 @@ class ClusterCache:
         """Cache the Node, unless a newer version of the same object is cached."""
         name = node.metadata.name
         known = self.nodes.get(name)
+        if known is node:  # The result of a patch arrives twice, as an event and as the response.
+            return
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
             return
         self.nodes[name] = node

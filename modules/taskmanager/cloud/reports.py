@@ -1,8 +1,8 @@
 """Classify messages from nodes. A report that changes an entry is acknowledged once stored; others at once."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from enum import Enum
-from itertools import takewhile
+from itertools import takewhile, zip_longest
 
 from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
@@ -169,12 +169,13 @@ class ReportHandler:
 
         return {node: len(list(takewhile(is_stored, queue))) for node, queue in state.pending.items()}
 
-    async def acknowledge(self, state: JobState, reports: Iterable[PendingReport]) -> None:
-        """Acknowledge reports that are stored."""
-        async for pending in self._term.yielder.between(reports):
+    async def acknowledge(self, state: JobState, reports: Sequence[PendingReport]) -> None:
+        """Acknowledge reports that are stored. Those of one node follow each other, in the order of their arrival."""
+        async for pending, following in self._term.yielder.between(zip_longest(reports, reports[1:])):
             if is_free(pending.report):  # the node refused its last start, so a new assignment must be sent again
                 self._term.dispatcher.forget(pending.message.node)
-            await self._term.dispatcher.acknowledge(pending.message, pending.report, state)
+            if following is None or not _is_superseded(pending, following):
+                await self._term.dispatcher.acknowledge(pending.message, pending.report, state)
             await self._cancel_if_unassigned(pending.message, pending.report, state)
 
     def _state_of(self, body: TaskReport | LeaseRequest) -> JobState | None:
@@ -243,6 +244,13 @@ class ReportHandler:
         if entry is None or entry.attempt != body.attempt or not _is_expected(entry):
             why = "this node is not in progress in the job"
             await self._term.dispatcher.respond(message, cancel_task(body.job, body.uid, body.attempt, why))
+
+
+def _is_superseded(pending: PendingReport, later: PendingReport) -> bool:
+    """Return whether the later report's acknowledgement covers this one too. Each HTTP POST needs its own response."""
+    is_same_attempt = (pending.message.node, pending.report.attempt) == (later.message.node, later.report.attempt)
+    has_ticket = bool(pending.message.ticket or later.message.ticket)
+    return is_same_attempt and not has_ticket and pending.report.revision < later.report.revision
 
 
 def _is_current(state: JobState, node: str, request: LeaseRequest) -> bool:

@@ -96,6 +96,20 @@ async def test_lagged_reports_exact_missed_count() -> None:
     assert owner.inbox.statistics().missed == 96
 
 
+async def test_ignored_event_is_dropped_without_lagged_until_it_is_wanted_again() -> None:
+    caller, owner, _ = pair()
+    taking = asyncio.create_task(drain(owner))
+    await settle()
+    owner.ignore(Done)
+    caller.publish(Done(n=0))
+    await caller.send(Do(n=1))
+    await settle()
+    owner.ignore()
+    caller.publish(Done(n=2))
+    owner.inbox.close()
+    assert await taking == [Do(n=1), Done(n=2)]
+
+
 async def test_missed_count_resets_after_lagged() -> None:
     caller, owner, _ = pair(capacity=1)
     caller.publish(Done(n=0))

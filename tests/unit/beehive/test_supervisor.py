@@ -87,6 +87,18 @@ async def test_poison_message_fails_once_and_inbox_is_kept() -> None:
     assert harness.observer.failures == [("one", "thirteen", Do(n=13))]
 
 
+async def test_restarted_module_gets_the_events_that_its_predecessor_ignored() -> None:
+    harness = Harness(("one", lambda: Brittle("one"), (Do, Draining)))
+    running = harness.start()
+    await settle()
+    harness.bus.inboxes["one"].ignored = {Draining}
+    await harness.caller.send(Do(n=13))
+    await asyncio.sleep(10)
+    harness.stop.set()
+    await running
+    assert "one takes Draining" in Plain.diary
+
+
 async def test_poison_request_fails_immediately() -> None:
     harness = Harness(("one", lambda: Brittle("one"), (Double,)))
     running = harness.start()

@@ -110,6 +110,20 @@ async def test_only_changes_are_written(environment):
         assert (fleet.state(), len(fleet.writes)) == ((SECOND, True), 3)
 
 
+async def test_node_is_checked_again_only_if_its_inventory_or_its_conditions_change(environment, monkeypatch):
+    fleet, checked = InventoryHarness(environment, "a"), []
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(600)
+        monkeypatch.setattr("modules.inventory.module.label_patch", lambda node, **_: checked.append(node))
+        fleet.annotate("a", {INVENTORY: FIRST, "beehive/cordon": "{}"})
+        await asyncio.sleep(600)
+        assert checked == []
+        fleet.annotate("a", {})
+        await asyncio.sleep(600)
+        assert fleet.state() == (FIRST, True)
+
+
 async def test_absence_counts_after_offline_after_and_is_dated_back(environment):
     fleet = InventoryHarness(environment, "a")
     async with fleet.leader():

@@ -111,6 +111,26 @@ async def running(query=None, read_channel=None, **spec):
         yield Harness(sim, peers, module)
 
 
+async def test_nodes_wake_the_module_only_while_a_rollout_exists():
+    async with running() as harness:
+        peers, sim, inbox = harness.peers, harness.sim, harness.peers.module.inbox
+        peers.answer(PatchJob, lambda _: Patched())
+        rollouts, sim.rollouts = sim.rollouts, {}
+        await harness.lead()
+        node, taken = next(iter(sim.nodes.values())), inbox.taken
+        peers.publish(NodeChanged(node=node))
+        await asyncio.sleep(60)
+        assert inbox.taken == taken
+
+        sim.rollouts = rollouts
+        peers.publish(RolloutsChanged())
+        await peers.receive(CreateJob)
+        await asyncio.sleep(60)
+        peers.publish(NodeGone(name=node.metadata.name, uid=node.metadata.uid))
+        await asyncio.sleep(60)
+        assert len(harness.module._reconciler.fleet.nodes) == 1
+
+
 async def test_only_the_leader_acts_and_each_term_begins_with_fresh_lists():
     async with running() as harness:
         peers = harness.peers

@@ -67,6 +67,17 @@ async def test_report_order_does_not_matter(environment: Environment) -> None:
         assert cluster.cancelled() == []
 
 
+async def test_reports_that_one_write_stores_share_the_last_one_s_ack(environment: Environment) -> None:
+    cluster = ControllerHarness(environment, "a", "b")
+    async with cluster.run_controller():
+        await in_flight(cluster, "a", "b")
+        await cluster.deliver("b", a_report(1, **MINE))
+        for report in (a_report(2, **MINE), a_report(3, action="BackUp", **MINE), success(4, **MINE)):
+            await cluster.deliver("a", report)
+        await cluster.advance(10)
+        assert cluster.acknowledged() == ["b#1.1", "a#1.4"]
+
+
 async def test_pending_reports_per_node_are_limited(environment: Environment) -> None:
     cluster = ControllerHarness(environment, "a")
     async with cluster.run_controller():
