@@ -8,14 +8,18 @@ import shutil
 import sys
 from pathlib import Path
 
+from benchmarks.interpreter import shipped_python
 from tests.support.runner import system
 from tests.tiers import TIERS
 
 NAMES = (
     "bus", "controller", "decode", "delivery", "delivery_mirror", "downtime", "downtime_kubelet", "downtime_many_files",
-    "downtime_with_data", "edge", "expressions", "hub", "nodes", "plan", "rollout", "scale", "ui", "wave", "webhook",
+    "downtime_with_data", "edge", "expressions", "hub", "kubeedge", "kubeedge_fleet", "kubeedge_host", "nodes", "plan",
+    "rollout", "scale", "ui", "wave", "wave_counts", "webhook",
 )  # fmt: skip
-BOOTS_HOSTS = ("downtime", "downtime_kubelet", "downtime_with_data")
+RUNS_KUBEEDGE = ("kubeedge", "kubeedge_fleet", "kubeedge_host")
+BOOTS_HOSTS = ("downtime", "downtime_kubelet", "downtime_with_data", *RUNS_KUBEEDGE)
+_ON_SHIPPED_PYTHON = ("wave", "wave_counts")
 _REGISTRY = {"docker-registry": "docker-registry", "skopeo": "skopeo"}
 PACKAGES = {
     "delivery": _REGISTRY,
@@ -31,6 +35,8 @@ def prepare(name: str) -> None:
     """Install what is missing. Raise `CannotRunError` if that is not possible."""
     if name not in NAMES:
         raise system.CannotRunError(f"there is no such benchmark: choose from {', '.join(NAMES)}")
+    if name in RUNS_KUBEEDGE and (unset := [one for one in TIERS["kubeedge"].variables if not os.environ.get(one)]):
+        raise system.CannotRunError(f"set {' and '.join(unset)}, as docs/development/contributing.md describes")
     if name in BOOTS_HOSTS:
         if os.geteuid() != 0:
             raise system.CannotRunError("it boots hosts: run it as root")
@@ -47,7 +53,8 @@ def main(name: str) -> None:
         sys.exit(f"make bench NAME={name} did not run: {problem}")
     # A new process has none of the imports above, which would count towards the memory that a benchmark measures.
     os.chdir(Path(__file__).parents[1])
-    os.execv(sys.executable, [sys.executable, "-m", f"benchmarks.{name}"])
+    program = shipped_python() if name in _ON_SHIPPED_PYTHON else [sys.executable]
+    os.execvp(program[0], [*program, "-m", f"benchmarks.{name}"])
 
 
 if __name__ == "__main__":

@@ -21,13 +21,13 @@ VERSIONS = ("1.33.4", "1.34.3")
 ROUNDS = 6
 GOAL = Goal("upgrade / restart", "upgrade", "restart", 1.1, at_least=False)
 _POLL = """
-import select, sys, time, urllib.request
+import http.client, select, sys, time, urllib.request
 last, longest = time.monotonic(), 0.0
 print(flush=True)
 while True:
     try:
-        urllib.request.urlopen("http://127.0.0.1:10248/healthz", timeout=1).read()
-    except OSError:
+        urllib.request.urlopen(sys.argv[1], timeout=0.25).read().index(sys.argv[2].encode())
+    except (OSError, ValueError, http.client.HTTPException):
         time.sleep(0.01)
         continue
     now = time.monotonic()
@@ -38,9 +38,9 @@ print(longest)
 """
 
 
-def downtime(node: Node, command: str) -> float:
-    """Run a command on the host, and return the seconds for which its kubelet did not respond."""
-    poller = [*node.namespace.enter, "env", "-i", sys.executable, "-c", _POLL]
+def downtime(node: Node, command: str, url: str = "http://127.0.0.1:10248/healthz", expected: str = "ok") -> float:
+    """Run a command on the host, and return the seconds for which `url` did not respond with the expected text."""
+    poller = [*node.namespace.enter, "env", "-i", sys.executable, "-c", _POLL, url, expected]
     with subprocess.Popen(poller, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as polling:
         assert polling.stdout
         try:

@@ -103,7 +103,8 @@ class Hosts(Edges):
             await self._gate.wait(host.name)
         await super()._work(key, order)
         if host.fate != fleet.FAILING:
-            record = replace(order.spec.origin, from_version=host.version, result=SUCCEEDED, runs=version)
+            origin = order.spec.origin  # Only the jobs of a rollout have one.
+            record = origin and replace(origin, from_version=host.version, result=SUCCEEDED, runs=version)
             self._inventories[host.name] = fleet.inventory(host, version, self.settings.ca_digest, record)
             await self._send_inventory(host.name)
 

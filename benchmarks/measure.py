@@ -6,6 +6,7 @@ runs every case once, and a ratio always compares two results of the same round.
 
 import asyncio
 import gc
+import os
 import statistics
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -82,6 +83,17 @@ class Goal(NamedTuple):
 def ratio(goal: Goal, measurements: dict[str, list[float]]) -> Spread:
     """Return the median and range of the goal's per-round ratios."""
     return spread([a / b for a, b in zip(measurements[goal.over], measurements[goal.under], strict=True)])
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time that a process has used."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def peak_bytes(pid: int) -> int:
+    """Return a process's peak resident memory."""
+    return 1024 * int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0])
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

@@ -11,6 +11,8 @@ Times are measured from just before the request that creates the first job. The 
 earlier and has its own row. Jobs are watched, because polling would cost the server as much as the controller's writes
 do. The controller's CPU time is counted until its last Event is written.
 
+The cloud and the baseline run on the Python that Beehive ships with. `wave_counts.py` counts the work behind the times.
+
 With `WEBHOOKS=1`, the cloud also serves admission and conversion, as in the Helm chart. The API server then has every
 version of a job converted to v1alpha1 for its own cache.
 """
@@ -25,15 +27,15 @@ import tempfile
 import time
 import urllib.request
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from beehive.api.limits import MAX_NODES
 from beehive_cli.demo.cloud import Cloud, reserved_port
-from benchmarks.measure import spread, table, write
+from benchmarks.measure import cpu_seconds, peak_bytes, spread, table, write
 from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
 from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
@@ -42,16 +44,18 @@ from tests.support.servers.apiserver import ApiServer
 
 WORK = 2.3
 """The seconds that a simulated node spends on its upgrade."""
-_BEAT = 15.0
+BEAT = 15.0
 """Seconds between a node's keepalives, and between retransmissions of an unacknowledged report."""
-_REST = 3.0
+REST = 3.0
 """Seconds between the last node's connection and the job's creation. The hub benchmark covers connection cost."""
 _WATCHED = 5000
 """The fleet size from which event loop stalls are detected. Detection counts as controller CPU time."""
 _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
+_BODIES = re.compile(r"^apiserver_request_body_size_bytes_sum\{.*\} (\S+)$", re.MULTILINE)
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first dispatch, s", "last dispatch, s", "Completed, minus one node's work, s"
 CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 90 ms"
+SENT = "KB sent to the API server per node"
 CPU_RATIO, TIME_RATIO = "controller CPU over the bare client's", "completion over the bare Node patches"
 GOALS: dict[int, dict[str, float]] = {1000: {CPU_RATIO: 1.8, TIME_RATIO: 1.2}, 5000: {STALLS: 0}}
 """The maximum medians by fleet size. For stalls, the limit applies to the worst round."""
@@ -102,27 +106,36 @@ def show(count: int, waves: list[Wave]) -> None:
 
 def measured(count: int, webhooks: bool = False) -> Wave:
     """Run one round with a fleet of `count` nodes."""
+    with cluster(names(count), webhooks, finds_stalls=count >= _WATCHED) as (field, cloud):
+        cloud.start()
+        cloud.wait_until_ready()
+        found = wave(field, cloud)
+        cloud.end()
+        figures = found.measurements
+        figures.update(asyncio.run(floor(field.server, field.nodes)))
+        figures.update({CPU_RATIO: figures[CPU] / figures[CLIENT_CPU], TIME_RATIO: figures[ENDED] / figures[PATCHES]})
+        return found
+
+
+@contextmanager
+def cluster(
+    nodes: Sequence[str], webhooks: bool = False, finds_stalls: bool = False
+) -> Iterator[tuple[RolloutEnvironment, Cloud]]:
+    """Start an API server with these Nodes, and configure a cloud for the caller to start."""
     directory = Path(tempfile.mkdtemp(prefix="beehive-wave-"))
     server = ApiServer.started(directory)
-    field = RolloutEnvironment(server, directory, names(count))
+    field = RolloutEnvironment(server, directory, nodes)
     try:
         cloud = field.add_cloud(lease={}, taskmanager={})
         settings = json.loads(cloud.config.read_text())
-        if count >= _WATCHED:
+        if finds_stalls:
             settings["runtime"]["blockedAfter"] = "90ms"  # sampled every 9 ms, so no 100 ms stall is missed
         if webhooks:
             server.kubectl("apply", "-f", str(TOP / "configs" / "webhooks.yaml"))
             port = reserved_port(cloud)
             settings["admission"] = {"port": port, "register": {"url": f"https://127.0.0.1:{port}"}}
         cloud.config.write_text(json.dumps(settings))
-        cloud.start()
-        cloud.wait_until_ready()
-        found = wave(field, cloud)
-        cloud.end()
-        figures = found.measurements
-        figures.update(asyncio.run(floor(server, field.nodes)))
-        figures.update({CPU_RATIO: figures[CPU] / figures[CLIENT_CPU], TIME_RATIO: figures[ENDED] / figures[PATCHES]})
-        return found
+        yield field, cloud
     finally:
         field.end()
         server.remove()
@@ -134,11 +147,11 @@ def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MAX_NODES] for at in range(0, count, MAX_NODES)}
     kubelets = field.server.url, str(field.server.ca_file), str(field.directory / "admin-token")
-    settings = {"work": WORK, "steps": True, "repeat": _BEAT, "api_server": kubelets}
+    settings = {"work": WORK, "steps": True, "repeat": BEAT, "api_server": kubelets}
     with field.edges(seconds=600, **settings) as edges, watching(field.server) as lines:
         field.wait_for_connections()  # a fleet that has just joined is still being written
-        calls = requests(field.server)  # before the pause, because serving /metrics is expensive
-        time.sleep(_REST)
+        calls, sent = requests(field.server), bytes_received(field.server)  # /metrics is expensive, so a pause follows
+        time.sleep(REST)
         cpu, before = cpu_of(cloud), len(stalls(cloud))
         dialled = time.monotonic()
         begun = create(field.server, jobs)
@@ -146,8 +159,10 @@ def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
         sizes = until_completed(lines, set(jobs))
         ended = time.monotonic() - begun
         made = until_quiet(field) - calls
+        sent = bytes_received(field.server) - sent
         spent, stalled, saw = cpu_of(cloud) - cpu, stalls(cloud)[before:], edges.saw()
     assert sorted(node for node, _, _ in saw.runs) == sorted(field.nodes), "every node ran once"
+    assert len(saw.acknowledged) == count, "every final report was acknowledged"
     start_times = [one.at - begun for one in saw.starts()]
     measurements = {
         FIRST: min(start_times),
@@ -157,10 +172,12 @@ def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
         ENDED: ended - WORK,
         CPU: 1000 * spent / count,
         RSS: peak_of(cloud) / 1e6,
+        SENT: sent / count / 1000,
         "job writes per 1,000 nodes": 1000 * made["PATCH nodeupgradejobs/status"] / count,
         "KB of job rewritten per node": sum(sizes) / count / 1000,
         "patches of each Node": made["PATCH nodes"] / count,
-        "reports acknowledged per node": saw.acknowledgements / count,
+        "reports per node": saw.reports / count,
+        "acknowledgements per node": saw.acknowledgements / count,
         "Events per node": made["POST events"] / count,
         "largest job object, KB": max(sizes) / 1000,
     }
@@ -177,7 +194,7 @@ def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
         line.connect()
         begun = time.monotonic()
         for name, nodes in jobs.items():
-            job = job_for(name, nodes, concurrency=len(nodes), failureTolerate="100%", timeoutSeconds=1800)
+            job = job_for(name, nodes, concurrency=len(nodes), failureTolerate="1", timeoutSeconds=7200)
             line.request("POST", JOBS, json.dumps(job), headers)
             answer = line.getresponse()
             output = answer.read()
@@ -185,11 +202,13 @@ def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
     return begun
 
 
-def watching(server: ApiServer) -> Any:
-    """Open a watch of all jobs and return it as a file-like stream of lines."""
+def watching(server: ApiServer, silence: float = 600) -> Any:
+    """Open a watch of all jobs and return it as a file-like stream of lines, which times out after that silence."""
     admin = {"Authorization": f"Bearer {server.admin_token}"}
-    request = urllib.request.Request(f"{server.url}{JOBS}?watch=true&resourceVersion=0", headers=admin)
-    return urllib.request.urlopen(request, timeout=600, context=server.tls())
+    request = urllib.request.Request(
+        f"{server.url}{JOBS}?watch=true&resourceVersion=0&timeoutSeconds=7200", headers=admin
+    )
+    return urllib.request.urlopen(request, timeout=silence, context=server.tls())
 
 
 def until_completed(lines: Iterable[bytes], left: set[str]) -> list[int]:
@@ -231,18 +250,21 @@ def requests(server: ApiServer) -> Counter[str]:
     return found
 
 
+def bytes_received(server: ApiServer) -> float:
+    """Return the API server's own sum of the bodies of all requests that write."""
+    sums = _BODIES.findall(server.request("GET", "/metrics").body.decode())
+    assert sums, "the API server does not report apiserver_request_body_size_bytes"
+    return sum(map(float, sums))
+
+
 def cpu_of(cloud: Cloud) -> float:
-    """Return the CPU seconds that the cloud process has used."""
     assert cloud.process
-    fields = Path(f"/proc/{cloud.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return cpu_seconds(cloud.process.pid)
 
 
 def peak_of(cloud: Cloud) -> int:
-    """Return the cloud process's peak resident memory in bytes."""
     assert cloud.process
-    text = Path(f"/proc/{cloud.process.pid}/status").read_text()
-    return 1024 * int(text.partition("VmHWM:")[2].split()[0])
+    return peak_bytes(cloud.process.pid)
 
 
 def stalls(cloud: Cloud) -> list[str]:

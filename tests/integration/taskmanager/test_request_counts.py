@@ -37,4 +37,4 @@ def test_rollout_patches_each_node_twice_and_job_rarely(field: RolloutEnvironmen
     assert made["PATCH nodeupgradejobs/status"] <= 0.1 * len(NODES)
     assert made["PATCH nodeupgradejobs"] <= 2, "the finalizer is added and removed"
     assert figures["KB of job rewritten per node"] <= 20
-    assert figures["reports acknowledged per node"] >= 4, "as many as our edge says; what is late is repeated"
+    assert figures["reports per node"] >= 4, "as many as our edge says; what is late is repeated"

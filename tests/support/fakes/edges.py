@@ -102,6 +102,8 @@ class Records(Struct):
     """The node, job UID and attempt of each upgrade that actually began."""
     unseen: int = 0
     """The number of unacknowledged final reports."""
+    reports: int = 0
+    """The number of reports sent, of any kind."""
     acknowledgements: int = 0
     """The number of acknowledgements received, for reports of any kind."""
     ended: dict[str, float] = {}
@@ -238,6 +240,7 @@ class Edges:
         return False
 
     async def _send_report(self, node: str, report: TaskReport) -> None:
+        self.records.reports += 1
         with contextlib.suppress(UnavailableError):
             await self._links[node].send(
                 wire.to_cloud(report, node, self._environment.new_id(), self._environment.now())
