@@ -80,6 +80,11 @@ def is_etcd(node: Node) -> bool:
     return (node.metadata.labels or {}).get(ETCD_LABEL) == "true"
 
 
+def has_cordon(node: Node) -> bool:
+    """Return whether the node has Beehive's cordon annotation, even an invalid one."""
+    return CORDON in (node.metadata.annotations or {})
+
+
 def hold_of(node: Node) -> str | None:
     """Return why the node is held, which may be empty, or None if it is not held."""
     return (node.metadata.annotations or {}).get(HOLD)

@@ -17,7 +17,7 @@ from beehive.api.installation import SUCCEEDED, Installation
 from beehive.api.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
 from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import CORDON, Node, is_ready
+from beehive.api.node import Node, has_cordon, is_ready
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
@@ -86,7 +86,7 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def has_cordon(self) -> bool:
-        return CORDON in (self.node.metadata.annotations or {})
+        return has_cordon(self.node)
 
     @property
     def is_soaking(self) -> bool:
@@ -414,9 +414,7 @@ def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], recorded:
     The history gets its line with the uncordon, so it is not used while the Node has the cordon annotation.
     """
     upgrades = [new for _, new in history]
-    is_written = CORDON not in (node.metadata.annotations or {}) and any(
-        same(version, recorded) for version in upgrades
-    )
+    is_written = not has_cordon(node) and any(same(version, recorded) for version in upgrades)
     return upgrades[-1] if is_written else recorded
 
 

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from beehive.api.node import Cordon, Node
+from beehive.api.node import Cordon, Node, has_cordon
 from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
@@ -18,7 +18,7 @@ from modules.taskmanager.cloud.rules.entries import deadline
 from modules.taskmanager.cloud.rules.jobs import begins
 from modules.taskmanager.cloud.rules.model import Fleet
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
-from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 

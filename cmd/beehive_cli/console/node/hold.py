@@ -1,6 +1,6 @@
 """`beehive node hold` and `release`: the patch of a Node's hold annotation, and what the command reports."""
 
-from beehive.api.node import CORDON, HOLD, Node, hold_of
+from beehive.api.node import HOLD, Node, has_cordon, hold_of
 from beehive.errors import RejectedError
 from beehive_cli.console.resource import Patch
 
@@ -32,7 +32,7 @@ def release(node: Node) -> Patch:
 def describe_hold(node: Node) -> str:
     """Say that the node is held, and whether a job had started it before."""
     name = node.metadata.name
-    is_started = CORDON in (node.metadata.annotations or {})
+    is_started = has_cordon(node)
     started = " A job has started it already, and will finish unless it is aborted." if is_started else ""
     return (
         f"Node {name} is held: no job or rollout will start it.{started} To end that, run: beehive node release {name}"

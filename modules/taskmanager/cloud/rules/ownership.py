@@ -23,11 +23,6 @@ class Owner(Struct, frozen=True):
     """False if the upgrade cannot affect the node's Pods, so that the node stays schedulable."""
 
 
-def has_cordon(node: Node) -> bool:
-    """Return whether the node has Beehive's cordon annotation, even an invalid one."""
-    return CORDON in (node.metadata.annotations or {})
-
-
 def cordon_of(node: Node) -> Cordon | None:
     """Parse the node's cordon annotation. Return None if it is missing or invalid."""
     text = (node.metadata.annotations or {}).get(CORDON)

@@ -20,14 +20,14 @@ from beehive.api.installation import FAILED, SUCCEEDED, Installation
 from beehive.api.inventory import history_key, running_version
 from beehive.api.kinds import kind_of, reference
 from beehive.api.last_change import LAST_CHANGE, LastChange
-from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, readiness_stamp, with_history
+from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, has_cordon, readiness_stamp, with_history
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import same
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import PatchOperation
 from modules.taskmanager.cloud.rules.entries import deadline, is_at_work
-from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon, is_applied, owns_flag
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, is_applied, owns_flag
 
 Patch = tuple[PatchOperation, ...]
 FindEntry = Callable[[str, str], tuple[NodeUpgradeJob, NodeEntry] | None]

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node
+from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, has_cordon
 from beehive_cli.demo.apiserver.patch_json import apply
 from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of
-from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon, is_applied
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, is_applied
 from tests.support.fakes.jobs import NEW, OLD, a_node
 
 OWNER = Owner(job="north", uid="uid-north", attempt=1, from_version=OLD)
