@@ -110,7 +110,7 @@ class Reconciler:
         for step, job in planner.steps():
             with self._term.guarding(cache.states[job.metadata.uid]):
                 step(job)
-            await self._term.yielder.after(len(updates.reports.get(job.metadata.uid, ())))
+            await self._term.yielder.after(job.status.total or len(job.spec.node_names or ()))
         if not updates.postponed:  # otherwise an unplanned job still needs to know which nodes are free
             self._reports.free.clear()
         plan = planner.result()

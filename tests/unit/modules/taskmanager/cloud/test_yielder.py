@@ -161,6 +161,6 @@ async def test_controller_yields_between_merging_and_planning(
         await cluster.advance(0.01)
         noted("modules.taskmanager.cloud.plan.reports._in_flight")
         noted("modules.taskmanager.cloud.plan.planner.next_status")
-        await cluster.until(lambda: len(cluster.acknowledged()) == 1800, "all are acknowledged")
+        await cluster.until(lambda: cluster.acknowledged() == [f"{node}#1.3" for node in NODES], "all are acknowledged")
     assert done[:601] == ["_in_flight"] * 600 + ["turn"]
     assert "next_status" in done
