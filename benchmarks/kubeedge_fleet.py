@@ -5,7 +5,7 @@ size, in a network namespace with no route out. Beehive runs as in `wave.py`, wi
 is CloudCore and the controller manager together, without its optional webhooks.
 
 CloudCore derives its limits on requests from `nodeLimit`, and overwrites any others. The controller manager's limit has
-no setting. "KubeEdge at its best" is the lower of its two results in each row.
+no setting. "KubeEdge at its best" is the lower result in each row, among the runs that finished.
 
 The time ends when the job's phase is Completed. The CPU time and the bytes also include what follows, such as Beehive's
 last uncordons and Events. The bytes are the bodies of all requests, as the API server counts them.
@@ -183,11 +183,12 @@ def compare(counts: Iterable[int]) -> None:
     for count in counts:
         ours = through_beehive(count)
         theirs = {name: through_kubeedge(count, limit) for name, limit in NODE_LIMITS.items()}
+        finished = [side for side in theirs.values() if not side[UNFINISHED]]
         rows = []
         for name, value in ours.items():
             cells = [name, *(f"{side[name]:,.2f}" for side in (*theirs.values(), ours)), "", ""]
-            if name in GOALS:
-                share = value / min(side[name] for side in theirs.values())
+            if name in GOALS and finished:
+                share = value / min(side[name] for side in finished)
                 cells[-2:] = f"{share:.4f}", wave.outcome(share, GOALS[name]) if count == 1000 else ""
             rows.append(cells)
         print(table((f"{count:,} nodes", *theirs, "Beehive", "ratio", "goal"), rows), end="\n\n", flush=True)

@@ -42,7 +42,10 @@ class Tool(NamedTuple):
 
 TOOLS = {
     "Beehive": Tool(f"beehive keadm upgrade edge --force --toVersion {NEW}", "beehive keadm rollback edge"),
-    "KubeEdge": Tool(f"./keadm backup edge; ./keadm upgrade edge --force --toVersion {NEW}", "./keadm rollback edge"),
+    "KubeEdge": Tool(
+        f"./keadm backup edge; ./keadm upgrade edge --force --toVersion {NEW}",
+        f"./keadm rollback edge --historical-version {OLD}",
+    ),
 }
 
 

@@ -41,6 +41,7 @@ from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
 from tests.support.fleets.scripted_agents import JOBS, TOP, RolloutEnvironment, job_for
 from tests.support.servers.apiserver import ApiServer
+from tests.support.tools.waiting import wait_until
 
 WORK = 2.3
 """The seconds that a simulated node spends on its upgrade."""
@@ -204,6 +205,9 @@ def create(server: ApiServer, jobs: Mapping[str, Sequence[str]]) -> float:
 
 def watching(server: ApiServer, silence: float = 600) -> Any:
     """Open a watch of all jobs and return it as a file-like stream of lines, which times out after that silence."""
+    # A watch gets status 429 while the API server rebuilds its cache, as after the conversion webhook is registered.
+    probe = f"{JOBS}?watch=true&resourceVersion=0&timeoutSeconds=1"
+    wait_until(lambda: server.request("GET", probe).status == 200, "jobs can be watched", 60, pause=1)
     admin = {"Authorization": f"Bearer {server.admin_token}"}
     request = urllib.request.Request(
         f"{server.url}{JOBS}?watch=true&resourceVersion=0&timeoutSeconds=7200", headers=admin

@@ -15,7 +15,7 @@ from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
 from beehive_cli.console import routes
-from tests.support.docgen import commands, crd_reference, events, moved, platforms, settings, state_machine
+from tests.support.docgen import chart, commands, crd_reference, events, moved, platforms, settings, state_machine
 
 _METRICS = """\
 # Metrics
@@ -122,6 +122,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         ),
         "reference/metrics.md": metrics(registry),
         "guarantees/platforms.md": platforms.page(),
+        "images/performance.svg": chart.picture(),
         "reference/reasons.md": reasons(),
         "reference/settings.md": settings.page(sections(registry)),
         **{old: moved.page(old, new) for old, new in moved.MOVED.items()},

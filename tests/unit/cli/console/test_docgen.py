@@ -13,6 +13,7 @@ from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from modules.registry import MODULES
 from modules.taskmanager import codes
 from tests import TOP
+from tests.support.docgen import chart
 from tests.support.docgen.pages import declared, pages
 
 DOCS = TOP / "docs"
@@ -25,6 +26,13 @@ OF_JOBS = {codes.INVALID, codes.NOTHING_SELECTED}
 def test_generated_docs_are_current(name: str) -> None:
     made = pages(MODULES)[name]
     assert (DOCS / name).read_text(encoding="utf-8") == made, "make docs"
+
+
+def test_readme_takes_its_figures_from_the_performance_table() -> None:
+    section = (DOCS.parent / "README.md").read_text().partition("## Figures")[2].partition("\n## ")[0]
+    figures = set(re.findall(r"\d[\d,.]* (?:s|MB|of \d+)\b", section))
+    assert figures
+    assert figures <= {figure for row in chart.rows() for figure in (row.ours, row.theirs)}
 
 
 def words(path: Path) -> set[str]:
