@@ -174,7 +174,10 @@ class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send
 
 
 class ReportAck(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report-seen"):
-    """Sent by the cloud when a report is stored or no longer relevant. If it is lost, the node repeats the report."""
+    """Sent by the cloud when a report is stored or no longer relevant. If it is lost, the node repeats the report.
+
+    It also covers the attempt's earlier revisions, which may get none of their own.
+    """
 
     job: str
     uid: str

@@ -14,10 +14,12 @@ _LABEL_PATH = "/metadata/labels/" + OFFLINE_LABEL.replace("/", "~1")
 
 def needs_same_patches(old: Node, new: Node) -> bool:
     """Return whether two states of a Node are equal in all that decides whether it needs a patch from here."""
-    before, after = old.metadata, new.metadata
-    return (before.uid, before.labels, old.status.conditions) == (after.uid, after.labels, new.status.conditions) and (
-        before.annotations or {}
-    ).get(INVENTORY) == (after.annotations or {}).get(INVENTORY)
+    return _inputs(old) == _inputs(new)
+
+
+def _inputs(node: Node) -> tuple[object, ...]:
+    meta = node.metadata
+    return meta.uid, meta.labels, (meta.annotations or {}).get(INVENTORY), node.status.conditions
 
 
 def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:

@@ -168,7 +168,7 @@ async def test_status_writes_are_rate_limited(environment: Environment) -> None:
             await asyncio.sleep(0.1)
         await cluster.until(lambda: "a#1.100" in cluster.acknowledged(), "the last is acknowledged")
         assert cluster.writes() - before <= 3 + (environment.now() - begin) + 1
-        assert len(cluster.acknowledged()) == 100, "every one is acknowledged"
+        assert len(cluster.acknowledged()) == cluster.writes() - before, "each write acknowledges its newest report"
 
 
 async def test_failed_slow_writes_do_not_lower_the_write_rate(
