@@ -8,6 +8,8 @@ successful requests to the kubelet's `/healthz`, which is polled every 10 ms.
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.measure import Goal, ratio, spread, table, write
@@ -36,6 +38,20 @@ while True:
         break
 print(longest)
 """
+
+
+@contextmanager
+def temporary_cluster() -> Iterator[Cluster]:
+    """Run a control plane without nodes, and remove it with its hosts afterwards."""
+    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
+        directory = Path(name)
+        (directory / "hosts").mkdir()
+        cluster = Cluster(directory, HostFactory(directory / "hosts"))
+        try:
+            cluster.start()
+            yield cluster
+        finally:
+            cluster.close()
 
 
 def downtime(node: Node, command: str, url: str = "http://127.0.0.1:10248/healthz", expected: str = "ok") -> float:
@@ -73,15 +89,8 @@ def measure(cluster: Cluster) -> dict[str, list[float]]:
 
 def main() -> None:
     """Measure, and print the table."""
-    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
-        directory = Path(name)
-        (directory / "hosts").mkdir()
-        cluster = Cluster(directory, HostFactory(directory / "hosts"))
-        try:
-            cluster.start()
-            seconds = measure(cluster)
-        finally:
-            cluster.close()
+    with temporary_cluster() as cluster:
+        seconds = measure(cluster)
     result = ratio(GOAL, seconds)
     rows = [[f"{case}, seconds", str(spread(values)), ""] for case, values in seconds.items()]
     rows.append([GOAL.text, str(result), f"at most {GOAL.bound}: {'met' if GOAL.reached(result.median) else 'missed'}"])

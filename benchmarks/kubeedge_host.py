@@ -10,19 +10,16 @@ version exits at its start.
 
 import os
 import shutil
-import tempfile
 import time
-from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.downtime_kubelet import downtime
+from benchmarks.downtime_kubelet import downtime, temporary_cluster
 from benchmarks.measure import Goal, ratio, spread, table, write
 from tests.support.cluster import kubeedge
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
 from tests.support.cluster.node import Node
 from tests.support.cluster.shop import Shop
-from tests.support.hosts.forge import HostFactory
 
 GOAL = Goal("downtime, Beehive / KubeEdge", "Beehive", "KubeEdge", 1.0, at_least=False)
 _PODS, _SHOP = "http://127.0.0.1:10350/pods", '"name":"shop"'
@@ -115,15 +112,8 @@ def compare(cluster: Cluster, rounds: int) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
-        directory = Path(name)
-        (directory / "hosts").mkdir()
-        cluster = Cluster(directory, HostFactory(directory / "hosts"))
-        try:
-            cluster.start()
-            compare(cluster, int(os.environ.get("ROUNDS", "3")))
-        finally:
-            cluster.close()
+    with temporary_cluster() as cluster:
+        compare(cluster, int(os.environ.get("ROUNDS", "3")))
 
 
 if __name__ == "__main__":
