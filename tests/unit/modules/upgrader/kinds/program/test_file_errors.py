@@ -8,11 +8,13 @@ import contextlib
 import errno
 import shutil
 from fnmatch import fnmatchcase
+from types import SimpleNamespace
 
 import pytest
 
 from modules.upgrader.attempt import executor
 from modules.upgrader.attempt.record import Record
+from modules.upgrader.host.application import contents
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted, run_attempt
 from modules.upgrader.versions import planning
@@ -38,6 +40,12 @@ WAY_BACK = ("etc/kubeedge/targets/broker/backup*", "var/lib/beehive/upgrader/rec
 def quick(monkeypatch):
     monkeypatch.setattr("os.fsync", lambda _: None)
     monkeypatch.setattr(executor, "_SAVE_RETRY_DELAY", 0)
+
+
+@pytest.fixture(autouse=True)
+def settled_files(monkeypatch):
+    """A file that is milliseconds old is surveyed again. That adds steps, and so would shift the one that fails."""
+    monkeypatch.setattr(contents, "_TICK_NS", 0)
 
 
 class Case:
@@ -130,6 +138,19 @@ def test_any_rename_may_fail(tmp_path, shape, action):
 @pytest.mark.parametrize("number", ERRORS, ids=errno.errorcode.get)
 def test_any_change_may_fail(tmp_path, shape, action, number):
     sweep(Case(tmp_path, shape, action), number, lambda *_: True)
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_steps_have_the_same_numbers_on_a_fast_and_a_slow_machine(tmp_path, monkeypatch, shape):
+    case = Case(tmp_path, shape, "good")
+    copy = tmp_path / "host"
+
+    def operations_after(nanoseconds):
+        with monkeypatch.context() as patch:
+            patch.setattr(contents, "time", SimpleNamespace(time_ns=lambda: copy.stat().st_ctime_ns + nanoseconds))
+            return [operation for operation, _ in case.run()[0].files.changes]
+
+    assert operations_after(0) == operations_after(60 * 10**9)
 
 
 def test_failed_swap_is_taken_back_without_a_copy(tmp_path):
