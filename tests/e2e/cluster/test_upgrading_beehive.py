@@ -4,6 +4,7 @@ The release is installed from its own quick start, in a cluster of its own. A ro
 """
 
 import json
+import re
 import shutil
 import subprocess
 
@@ -44,6 +45,8 @@ def reported(cluster, workstation, release):
     (clone / ".venv/.made").touch()  # Otherwise make builds the artifacts again, which needs a package registry.
     archive = subprocess.check_output(["git", "archive", release.commit], cwd=TOP)
     subprocess.run(["tar", "-x", "-C", clone], input=archive, check=True)
+    its_base_images = re.findall(r"(?m)^ARG \w+=(docker\.io/\S+)", (clone / "Dockerfile").read_text())
+    workstation.buildah("tag", "localhost/base", *its_base_images)
     shutil.copy(packed, clone / "dist")
     if release != BY_HAND:
         shutil.copy(released_edge_file(release), clone / "dist")
