@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from benchmarks.downtime_kubelet import downtime, temporary_cluster
 from benchmarks.measure import Goal, ratio, spread, table, write
+from modules.upgrader.pods.volumes import START_SCRIPT
 from tests.support.cluster import kubeedge
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
@@ -39,8 +40,8 @@ class Tool(NamedTuple):
 
 TOOLS = {
     "Beehive": Tool(f"beehive keadm upgrade edge --force --toVersion {NEW}", "beehive keadm rollback edge"),
-    "KubeEdge": Tool(
-        f"./keadm backup edge; ./keadm upgrade edge --force --toVersion {NEW}",
+    "KubeEdge": Tool(  # Without the script that Beehive has left, which would protect the volumes here too.
+        f"rm -f {START_SCRIPT}; ./keadm backup edge; ./keadm upgrade edge --force --toVersion {NEW}",
         f"./keadm rollback edge --historical-version {OLD}",
     ),
 }

@@ -20,6 +20,7 @@ OFFERED_PARTS = (
     "attempt.record",
     "host.interface",
     "kinds.configuration.location",
+    "pods.volumes",
     "pods.witness",
     "presets",
     "redaction",

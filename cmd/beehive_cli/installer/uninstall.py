@@ -12,6 +12,7 @@ from modules.upgrader.attempt.record import open_records
 from modules.upgrader.config import Config
 from modules.upgrader.host.interface import Busy, Files, Holder, own_drop_ins, take_lock
 from modules.upgrader.host.interface import Layout as UpgraderLayout
+from modules.upgrader.pods.volumes import files_for_each_start
 
 
 def uninstall(layout: Layout, *, purge: bool) -> None:
@@ -54,6 +55,8 @@ def _uninstall(layout: Layout, *, live: bool, purge: bool) -> None:
             files.remove(path)
     for drop_in in own_drop_ins(drop_ins):
         files.remove(drop_in.path)
+    for path in files_for_each_start(UpgraderLayout(Config(root=str(layout.root)))):
+        files.remove(path)
     with contextlib.suppress(OSError):  # The administrator's own drop-ins stay.
         drop_ins.rmdir()
     if live:

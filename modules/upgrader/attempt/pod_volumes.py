@@ -73,10 +73,18 @@ class PodVolumes(Part):
 
     def finish(self) -> None:
         """Remove the protection once EdgeCore has loaded its Pods, and name those that were harmed."""
+        if self._edgecore and self.host.has_systemd and self.record.stopped_at:
+            self._cover_later_starts(self._edgecore)
         if volumes.are_held(self.layout) and self._edgecore:
             self._release(self._edgecore)
         for code, names in self._find_harmed().items():
             self.remark(code, names)
+
+    def _cover_later_starts(self, edgecore: Witness) -> None:
+        try:
+            volumes.hold_at_each_start(edgecore)
+        except (UnavailableError, OSError) as error:
+            keadm_log.warning("the volumes cannot be protected in later starts of EdgeCore: %s", error)
 
     def _release(self, edgecore: Witness) -> None:
         probing = self.host.config.probing

@@ -4,10 +4,14 @@ Its kubelet may tear all volumes down before it has loaded the Pods, whose conta
 teardown first deletes the volume's marker, and gives up if it cannot. So the markers are mounted read-only meanwhile.
 
 Each mount is first recorded by a symlink in /run, which a boot clears together with the mounts. Only those are removed.
+
+A release may crash after its attempt has ended, and systemd then starts it again. So an attempt leaves a unit in /run
+that makes the same mounts before each start. It is no drop-in, which would become part of EdgeCore's backups.
 """
 
 import contextlib
 import os
+import shlex
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -46,6 +50,29 @@ for record in {_RECORDS}/*; do
 done
 rmdir {_RECORDS}
 """
+START_SCRIPT = "/run/beehive-hold-volumes"
+_UNITS = "/run/systemd/system"
+_START_UNIT = "beehive-hold-volumes.service"
+_START_UNIT_TEXT = f"""[Unit]
+Description=Beehive protects the Pods' volumes while EdgeCore starts
+ConditionPathExists={START_SCRIPT}
+DefaultDependencies=no
+StartLimitIntervalSec=0
+Before={{service}}
+
+[Service]
+Type=oneshot
+TimeoutStartSec=30
+ExecStart=-/bin/sh {START_SCRIPT}
+"""
+_CHOOSE_PODS = f"""
+systemctl is-active --quiet beehive-edge || exit 0  # Only the agent removes these mounts.
+for pod in "$pods"/*; do
+    [ -w "$pod/{_MARKERS}" ] || continue
+    grep -qF "/${{pod##*/}}/{_MARKERS} " /proc/self/mountinfo || set -- "$@" "$pod"
+done
+[ $# -gt 0 ] || exit 0
+"""
 
 
 def are_held(layout: Layout) -> bool:
@@ -71,6 +98,27 @@ def hold(witness: Witness) -> str | None:
     problem = output or f"{failed[0] / _MARKERS} is still writable"
     keadm_log.warning("the volumes of %d Pods cannot be protected: %s", len(failed), problem)
     return problem if any(any(pod.glob(f"volumes/kubernetes.io~{EMPTY_DIR}/*")) for pod in failed) else None
+
+
+def hold_at_each_start(witness: Witness) -> None:
+    """Have systemd protect the volumes until the next boot. Raises OSError or UnavailableError."""
+    node = witness.node
+    script = f"pods={shlex.quote(str(witness.directory.resolve()))}{_CHOOSE_PODS}{_HOLD}"
+    node.files.replace(node.layout.below(START_SCRIPT), script.encode(), 0o600)
+    service = f"{node.service.name}.service"
+    unit = node.layout.below(_UNITS) / _START_UNIT
+    link = unit.with_name(f"{service}.wants") / _START_UNIT
+    if not link.is_symlink():
+        node.files.replace(unit, _START_UNIT_TEXT.format(service=service).encode(), 0o644)
+        link.parent.mkdir(exist_ok=True)
+        link.symlink_to(unit)
+        node.services.reload()
+
+
+def files_for_each_start(layout: Layout) -> list[Path]:
+    """Return what `hold_at_each_start` may have written. Without the script, a unit that is loaded does nothing."""
+    units = layout.below(_UNITS)
+    return [layout.below(START_SCRIPT), *units.glob(f"*.wants/{_START_UNIT}"), units / _START_UNIT]
 
 
 def _find_exposed(witness: Witness) -> list[Path]:
@@ -102,7 +150,10 @@ def may_release(witness: Witness) -> bool:
 
 def release(witness: Witness) -> None:
     """Remove the mounts. The caller must hold the host lock, and must have seen that EdgeCore has loaded its Pods."""
+    run = witness.node.status().run
     time.sleep(_SETTLE)
+    if witness.node.status().run != run:  # The new process has yet to load them, and the agent will see that.
+        return
     output = _run(witness, _RELEASE, ())
     if are_held(witness.node.layout):
         keadm_log.warning("the mounts that %s lists cannot be removed: %s", _RECORDS, output)

@@ -39,6 +39,10 @@ class EdgeWithPod(Edge):
     def has_mounts(self):
         return UID in self.machine.run("cat", "/proc/1/mountinfo")
 
+    def lists_pod(self):
+        request = r"exec 3<>/dev/tcp/127.0.0.1/10350; printf 'GET /pods HTTP/1.0\r\n\r\n' >&3; cat <&3"
+        return UID in self.machine.try_run("bash", "-c", request).stdout
+
     def run_before_start(self, command):
         self.machine.path(DROP_IN).parent.mkdir(exist_ok=True)
         self.machine.path(DROP_IN).write_text(f"[Service]\nExecStartPre={command}\n")
@@ -84,6 +88,29 @@ def test_volume_survives_an_upgrade_in_which_keadm_is_killed(host, orders):
     assert record.result.step == "Upgrade", host.explain()
     assert record.ignored_probes == ("pods",), "this host has no container runtime"
     assert orders.exists()
+    assert not host.has_mounts()
+
+
+def test_volume_survives_a_crash_and_a_restart_after_the_upgrade(host, orders):
+    host.upgraded()
+    host.machine.run("systemctl", "start", "beehive-edge")
+
+    for command in (("kill", "--signal=KILL"), ("restart",)):
+        starts = len(host.starts())
+        host.machine.run("systemctl", *command, "edgecore")
+        wait_until(lambda before=starts: len(host.starts()) > before, "EdgeCore starts again", 60, seen=host.explain)
+        wait_until(host.lists_pod, "EdgeCore has loaded the Pod", 60, pause=0.5)
+        wait_until(lambda: not host.has_mounts(), "the agent removes the mount", 120, pause=0.5, seen=host.explain)
+
+        assert orders.exists()
+
+
+def test_nothing_is_mounted_while_no_agent_could_remove_it(host, orders):
+    host.upgraded()
+    host.machine.run("systemctl", "stop", "beehive-edge")
+
+    host.machine.run("systemctl", "restart", "edgecore")
+
     assert not host.has_mounts()
 
 

@@ -10,6 +10,7 @@ import os
 import pytest
 
 from modules.upgrader.pods.desired import read_labels
+from modules.upgrader.pods.volumes import START_SCRIPT
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
 from tests.support.cluster.shop import Shop
@@ -228,16 +229,33 @@ def test_pod_keeps_its_volumes_through_every_kind_of_change(cluster, beehive, ed
     record_property("count", f"{load}: volumes lost in 0 of {CASES} changes; the container restarted in {restarts}")
 
 
-@pytest.mark.parametrize("load", ["idle", "busy"])
-def test_recreating_a_pod_repairs_what_a_plain_restart_costs(edge, shop, load, record_property):
+def wait_until_loaded(edge):
     def is_loaded():
         return '"name":"shop"' in edge.type("busybox wget -qO- http://127.0.0.1:10350/pods || true")
 
+    wait_until(is_loaded, "EdgeCore has loaded the Pod", 240, pause=1)
+
+
+@pytest.mark.parametrize("command", ["kill --kill-whom=main --signal=KILL", "restart"])
+def test_pod_keeps_its_volumes_when_systemd_restarts_edgecore_after_a_change(edge, shop, command):
+    process = edge.main_pid("edgecore")
+
+    edge.type(f"systemctl {command} edgecore")
+    wait_until(lambda: edge.main_pid("edgecore") not in ("0", process), "EdgeCore starts again", 60, pause=1)
+    wait_until_loaded(edge)
+    wait_until(lambda: not held_mounts(edge), "the agent removes the mounts", 120, pause=1)
+
+    shop.require_working()
+
+
+@pytest.mark.parametrize("load", ["idle", "busy"])
+def test_recreating_a_pod_repairs_what_a_plain_restart_costs(edge, shop, load, record_property):
+    edge.type(f"rm -f {START_SCRIPT}")
     losses = 0
     for _ in range(CASES):
         with under_load(edge, load):
             edge.type("systemctl restart edgecore")
-            wait_until(is_loaded, "EdgeCore has loaded the Pod", 240, pause=1)
+            wait_until_loaded(edge)
         if not shop.has_its_files():
             losses += 1
             shop.recreate()
