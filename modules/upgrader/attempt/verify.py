@@ -4,8 +4,12 @@ import itertools
 import time
 from collections.abc import Callable, Sequence
 
+from msgspec.structs import replace
+
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.attempt.executor import Attempt
+from modules.upgrader.host.discovery import unreachable_cloudcore
 from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
@@ -18,6 +22,19 @@ _EXIT_TIMEOUT = 3.0
 """Seconds to wait for a stopping service, in order to report how it has ended."""
 _MAX_RESTARTS = 2
 """How often a requested restart may begin the verification again."""
+_STILL_CUT_OFF = "; CloudCore was unreachable after the rollback too"
+
+
+class _ProbeError(RejectedError):
+    """A probe has failed the verification."""
+
+    def __init__(self, probe: ProbeSpec, reason: str) -> None:
+        super().__init__(reason)
+        self.probe = probe
+
+
+class _CutOffError(RejectedError):
+    """EdgeCore does not renew its Lease, and keadm cannot connect to CloudCore either."""
 
 
 def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[ProbeSpec, ...], tuple[str, ...]]:
@@ -100,6 +117,9 @@ def verify(
                 if _was_restarted_on_request(watched_host, run)
             ]
             if not restarted:
+                if _lacks_lease(error) and (server := unreachable_cloudcore(host.layout)):
+                    cause = f"this host cannot connect to CloudCore at {server}"
+                    raise _CutOffError(f"{version} did not pass probe cloudcore: {cause}") from error
                 raise
             name = restarted[0].service.name
             if restarts > _MAX_RESTARTS:
@@ -107,6 +127,32 @@ def verify(
             keadm_log.warning("%s was told to restart, so its verification begins again", name)
         else:
             return
+
+
+def verify_previous(
+    attempt: Attempt,
+    version: str,
+    probes: Sequence[ProbeSpec],
+    on_active: Callable[[], None],
+    sharing: Sequence[Service] = (),
+) -> None:
+    """Verify what ran just before the attempt. EdgeCore need not reach a CloudCore that keadm cannot reach."""
+    host = attempt.host
+    # A link that returns during the verification may leave EdgeCore no time to reconnect.
+    was_cut_off = any(probe.kind == LEASE for probe in probes) and unreachable_cloudcore(host.layout)
+    try:
+        verify(host, version, probes, on_active, sharing)
+    except RejectedError as error:
+        if not (isinstance(error, _CutOffError) or (was_cut_off and _lacks_lease(error))):
+            raise
+        keadm_log.warning("%s; only the other probes count", error.reason)
+        verify(host, version, [probe for probe in probes if probe.is_local], on_active, sharing)
+        reason = attempt.record.reason.removesuffix(_STILL_CUT_OFF) + _STILL_CUT_OFF
+        attempt.record = replace(attempt.record, reason=reason)
+
+
+def _lacks_lease(error: RejectedError) -> bool:
+    return isinstance(error, _ProbeError) and error.probe.kind == LEASE
 
 
 def _was_restarted_on_request(host: Host, run: str) -> bool:
@@ -190,7 +236,7 @@ class _Health:
             if time.monotonic() > deadline:
                 probe, error = next(iter(self._pending.items()))
                 limit = f"upgrader.probing.timeout ({self._probing.timeout:g} s)"
-                raise RejectedError(f"{self._version} did not pass probe {probe.name} within {limit}: {error}")
+                raise _ProbeError(probe, f"{self._version} did not pass probe {probe.name} within {limit}: {error}")
             self._poll(self._probing.period)
 
     def soak(self) -> None:
@@ -229,7 +275,8 @@ class _Health:
             may_reconnect = probe.kind == LEASE and time.monotonic() - self._passed_at[probe] < self._probing.timeout
             if count >= self._probing.failure_threshold and not may_reconnect:
                 _check(self._host, self._version, self._first)  # If the service has exited, report that instead.
-                raise RejectedError(f"{self._version} failed probe {probe.name} {count} times in a row: {error.reason}")
+                verdict = f"{self._version} failed probe {probe.name} {count} times in a row"
+                raise _ProbeError(probe, f"{verdict}: {error.reason}")
 
 
 def _failure(run: Callable[[ProbeSpec], None], probe: ProbeSpec) -> UnavailableError | None:

@@ -14,7 +14,7 @@ from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.result import rollback_command
-from modules.upgrader.attempt.verify import verify
+from modules.upgrader.attempt.verify import verify, verify_previous
 from modules.upgrader.host.application import records, remarks
 from modules.upgrader.host.application.trees import places_of, trees_of
 from modules.upgrader.host.backups import covered, restorable
@@ -329,12 +329,16 @@ class VersionVerifier(Part):
         """Require that the restored version runs and passes its probes, and record the health of its backup."""
         plan = self.plan
         probes = self.record.probes
-        # The agent that ran before need not connect, because the cloud may be down.
-        if not plan.is_rollback or plan.operation.is_revert:
+        is_automatic = not plan.is_rollback or plan.operation.is_revert
+        if is_automatic:  # The agent that ran before need not connect, because the cloud may be down.
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
         if self.record.section(VersionSection).restored and not self.record.rollback_error:
             self._record_version(plan.backup)
-        verify(self.host, plan.backup, probes, on_active, RelatedUnits(self.attempt).sharing())
+        sharing = RelatedUnits(self.attempt).sharing()
+        if is_automatic and not self.record.fallback:
+            verify_previous(self.attempt, plan.backup, probes, on_active, sharing)
+        else:  # An older backup may have an address of CloudCore that no longer works.
+            verify(self.host, plan.backup, probes, on_active, sharing)
         with contextlib.suppress(OSError):  # A file that cannot be read must not fail a rollback that works.
             self._check_files(plan.backup)
         self._note_restored()

@@ -20,7 +20,7 @@ from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import BEFORE_SWAP, Observed
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.result import restart_command
-from modules.upgrader.attempt.verify import verify
+from modules.upgrader.attempt.verify import verify, verify_previous
 from modules.upgrader.host.health.probes import ProbeSpec
 from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.host.services.service import Status
@@ -69,6 +69,11 @@ class ConfigChange(Part, Fallbacks):
     @property
     def _restores_whole(self) -> bool:
         return _WHOLE in self.record.section(ConfigSection).restored
+
+    @property
+    def _keeps_edit(self) -> bool:
+        """Whether the rollback has taken back only the job's fields, from a file that somebody has edited."""
+        return not self._restores_whole and self.layout.config_copy(self.attempt.key, _MERGED).exists()
 
     @property
     def _path(self) -> Path:
@@ -188,7 +193,10 @@ class ConfigChange(Part, Fallbacks):
         install(self.files, source, self._config.location)
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
-        verify(self.host, self.host.installed(), self.record.probes, on_active)
+        if self._keeps_edit:  # The edit may be what keeps EdgeCore from its CloudCore.
+            verify(self.host, self.host.installed(), self.record.probes, on_active)
+        else:
+            verify_previous(self.attempt, self.host.installed(), self.record.probes, on_active)
         edited = self.layout.config_copy(self.attempt.key, _EDITED)
         # The file is the saved one again, or is gone, so the later edit survives only in its copy.
         if edited.exists() and digest_of(self._path) in (self.plan.old_digest, ""):
@@ -196,7 +204,7 @@ class ConfigChange(Part, Fallbacks):
 
     def next_backup(self, problem: str) -> Record | None:
         """Return the record changed to restore the whole file, if the rollback has only taken back the fields."""
-        if self._restores_whole or not self.layout.config_copy(self.attempt.key, _MERGED).exists():
+        if not self._keeps_edit:
             return None
         return replace(self.record.with_section(ConfigSection, restored=(_WHOLE,)), rollback_error="")
 
