@@ -11,10 +11,10 @@ import anyio
 from cryptography import x509
 
 from beehive.api.inventory import inventory_of
-from beehive.api.node import Node
+from beehive.api.node import CONTROL_PLANE_LABEL, Node
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
-from beehive_cli.console.doctor.cluster import Cluster, at, helm_list
+from beehive_cli.console.doctor.cluster import Cluster, Object, at, helm_list
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.installation import NODES
 from beehive_cli.console.output import parse_time, until
@@ -70,7 +70,23 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     tried = await asyncio.gather(
         *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, address, ca) for address in servers)
     )
-    return [*findings, *tried]
+    return [*findings, *await _depends_on_one_server(cluster, check), *tried]
+
+
+async def _depends_on_one_server(cluster: Cluster, check: Check) -> list[Finding]:
+    """Warn if the cluster would survive the loss of a control plane, and the hub's only address would not."""
+    advertised = cluster.settings["cloudhub"].advertise
+    addresses = [
+        (node["metadata"]["name"], address["type"], address["address"])
+        for node in await cluster.items(NODES, Object, CONTROL_PLANE_LABEL)
+        for address in at(node, "status", "addresses") or ()
+    ]
+    for owner, kind, address in addresses:
+        others = [other for name, other_kind, other in addresses if other_kind == kind and name != owner]
+        if others and set(advertised) == {address}:
+            text = f"the hub's only address is that of {owner}, so no agent can connect while that server is down"
+            return [check.warning(text, _advertise(cluster, *others))]
+    return []
 
 
 def _wildcard_for(name: str) -> str:
@@ -101,9 +117,9 @@ async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str],
     return urls, servers
 
 
-def _advertise(cluster: Cluster, name: str) -> str:
-    """Return the remedy that adds this name to the chart value `hub.advertise`."""
-    return cluster.helm(helm_list("hub.advertise", (*cluster.settings["cloudhub"].advertise, name)))
+def _advertise(cluster: Cluster, *names: str) -> str:
+    """Return the remedy that adds these names to the chart value `hub.advertise`."""
+    return cluster.helm(helm_list("hub.advertise", (*cluster.settings["cloudhub"].advertise, *names)))
 
 
 def _trusting(ca: bytes) -> ssl.SSLContext:
