@@ -3,17 +3,18 @@
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from beehive.api.inventory import target_of
+from beehive.api.inventory import inventory_of
 from beehive.api.kinds import kind_of
 from beehive.api.kubeadm import KUBERNETES_TARGET, changes_minor, drain_of
 from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.selection import is_candidate, matched, selected
-from beehive.api.version import is_distribution, normalised
+from beehive.api.version import is_distribution, is_newer, normalised
 from beehive.api.work import work_of
 from beehive.text import some
 
 _MAX_NAMES = 3
+_PROTECTS_VOLUMES = "v0.8.0"
 _MAX_PLAUSIBLE_RETRIES = 100
 
 
@@ -93,9 +94,9 @@ def _describe_candidates(spec: NodeUpgradeJobSpec) -> str:
 
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:
-    """Yield the warnings about an upgrade that follow from the inventories of its nodes."""
-    if work_of(spec):
-        return  # Only upgrades have such warnings.
+    """Yield the warnings that follow from the inventories of the job's nodes."""
+    if not kind_of(spec).needs_target:
+        return
     nodes_by_warning: dict[str, list[str]] = {}
     for name in selected(spec, nodes):
         if name not in nodes:
@@ -107,8 +108,17 @@ def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterat
 
 
 def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
-    target = target_of(node, spec.target)
-    if target is None or spec.is_rollback:
+    inventory = inventory_of(node)
+    target = inventory.target(spec.target) if inventory else None
+    if inventory is None or target is None:
+        return
+    is_edgecore = target.shown_by_node and not target.kubernetes
+    if is_edgecore and is_newer(_PROTECTS_VOLUMES, inventory.agent_version):
+        yield (
+            f"restarting EdgeCore can empty the Pods' volumes, which only agents from {_PROTECTS_VOLUMES} on prevent; "
+            "upgrade the agents first"
+        )
+    if spec.is_rollback or work_of(spec):
         return
     if target.package:
         yield ownership_warning(target.name, target.package)

@@ -37,9 +37,9 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
         yield f"spec.labelSelector: no {kind} has these labels now, and nodes that get them later are not added"
     if unknown := [name for name in names if name not in nodes]:
         yield f"spec.nodeNames: there is no Node {listed(unknown)}; the job will count them as failed"
+    yield from host_warnings(spec, nodes)
     if work_of(spec):
         return  # Only upgrades have the other warnings.
-    yield from host_warnings(spec, nodes)
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
         yield f"unfinished job {job} also selects {listed(shared)}; this job will wait for it"

@@ -1,0 +1,48 @@
+"""A job that restarts EdgeCore warns of the agents that do not protect the Pods' volumes."""
+
+import pytest
+
+from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodeupgradejob import Rollback
+from beehive.api.warnings import host_warnings
+from beehive.api.work import ConfigUpdate, Reboot, TaskJobSpec
+from tests.support.fakes.jobs import a_job, a_node
+
+TARGETS = (
+    TargetInfo(name="edgecore", shown_by_node=True),
+    TargetInfo(name="beehive", agent=True),
+    TargetInfo(name="broker"),
+)
+RESTARTS = (
+    a_job("a").spec,
+    a_job("a", rollback=Rollback()).spec,
+    TaskJobSpec(node_names=("a",), work=ConfigUpdate(update_fields={"modules.edgeHub.heartbeat": "20"})),
+)
+OTHERS = (
+    a_job("a", target="beehive").spec,
+    a_job("a", target="broker").spec,
+    TaskJobSpec(node_names=("a",), work=Reboot()),
+)
+
+
+def warnings_of(spec, agent):
+    inventory = Inventory(agent_version=agent, targets=TARGETS, default_target="edgecore")
+    return list(host_warnings(spec, {"a": a_node("a", annotations={INVENTORY: encoded(inventory)})}))
+
+
+@pytest.mark.parametrize("spec", RESTARTS)
+def test_restart_by_an_old_agent_gets_a_warning(spec):
+    (warning,) = warnings_of(spec, "v0.7.0")
+
+    assert "can empty the Pods' volumes" in warning
+
+
+@pytest.mark.parametrize("spec", RESTARTS)
+@pytest.mark.parametrize("agent", ["v0.8.0", "v0.10.0"])
+def test_restart_by_a_current_agent_gets_none(spec, agent):
+    assert warnings_of(spec, agent) == []
+
+
+@pytest.mark.parametrize("spec", OTHERS)
+def test_other_work_of_an_old_agent_gets_none(spec):
+    assert warnings_of(spec, "v0.7.0") == []
