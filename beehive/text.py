@@ -5,6 +5,8 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 T = TypeVar("T")
+_MAX_WORD = 12
+"""What a cut leaves of a word is dropped too, unless it is longer than this, as a path may be."""
 
 
 def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
@@ -24,7 +26,15 @@ def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
 
     # Find the largest number of characters that can be kept within the limit.
     count = bisect_right(range(1, min(len(text), limit)), limit, key=lambda count: size(keeping(count)))
-    return keeping(count) if count else ""
+    if not count:
+        return ""
+    head = text[: count // 4]
+    tail = text[len(text) - count + len(head) :]
+    if text[len(head)] != " " and " " in head[-_MAX_WORD:]:
+        head = head[: head.rindex(" ") + 1]
+    if text[-len(tail) - 1] != " " and " " in tail[:_MAX_WORD]:
+        tail = tail[tail.index(" ") :]
+    return f"{head}…{tail}"
 
 
 def one_line(text: str, limit: int = 1024) -> str:

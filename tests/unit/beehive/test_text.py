@@ -63,3 +63,12 @@ def test_limit_holds_and_short_text_is_unchanged(text, limit, size):
 
 def test_line_breaks_and_control_characters_become_spaces():
     assert one_line("a\nb\x1b[0m\u2028ü") == "a b [0m ü"
+
+
+@pytest.mark.parametrize("limit", range(40, 90, 7))
+def test_words_stay_whole(limit):
+    text = "v1.23.1 did not pass probe cloudcore in time: EdgeCore has not renewed its Node Lease since it started"
+
+    words = shortened(text, limit).replace("…", " ").split()
+
+    assert set(words) <= set(text.split())
