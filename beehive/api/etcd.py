@@ -8,6 +8,7 @@ from msgspec import Struct
 TURN_KEY = "turn.json"
 """The key of the `Turn` in the ConfigMap's data. It is absent while the turn is free."""
 END_TURN = "beehive etcd end-turn"
+TWO_VOTERS = "With two voters, etcd survives the loss of neither. Add a third server."
 
 
 class Turn(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -78,3 +79,5 @@ class EtcdState(Struct, frozen=True, kw_only=True):
     valid_until: float | None = None
     """When the report becomes stale, or None if there is none."""
     turn: Turn | None = None
+    voters: int = 0
+    responding: int = 0

@@ -32,7 +32,7 @@ def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
     except ConfigError as error:
         finding = check.error(str(error), f"beehive config check {error.source}")
         return doctor_output.finish([finding], output, bundle, {})
-    fix = "correct it, then: systemctl restart beehive-edge"
+    fix = "correct it in the chart's agent.config, or else on this host, and then: systemctl restart beehive-edge"
     invalid = (*source.invalid, *ambiguous_enabled(settings["upgrader"]))
     findings = [check.error(drop_in.describe(), fix) for drop_in in invalid]
     findings += [check.warning(line, fix) for line in warnings(file, source, settings)]

@@ -12,7 +12,17 @@ from beehive.environment import Environment
 from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from beehive.text import one_line
 from beehive_cli.console import etcd_changes
-from beehive_cli.console.etcd import fetch, healthy, lines, probe, stale, stored_data, stored_report, stored_turn
+from beehive_cli.console.etcd import (
+    fetch,
+    healthy,
+    lines,
+    probe,
+    stale,
+    stored_data,
+    stored_report,
+    stored_turn,
+    with_turn,
+)
 from beehive_cli.console.fleet import list_attention
 from beehive_cli.console.output import columns
 from beehive_cli.job_options import Cluster, confirmed, show, where
@@ -53,7 +63,7 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     if output:
         attention = list_attention(Objects(etcd=state_of(report, turn)), now, knows_nodes=True)
         more = {"stale": stale(report, now) or "", "turn": msgspec.to_builtins(turn), "attention": attention}
-        show(msgspec.to_builtins(report) | more, output)
+        show(msgspec.to_builtins(with_turn(report, turn)) | more, output)
     else:
         click.echo("\n".join(lines(report, now, columns(), turn)))
     return EXIT_OK if healthy(report, now) else EXIT_FAILED

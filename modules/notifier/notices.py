@@ -12,11 +12,13 @@ from beehive.api.attention.hosts import is_served
 from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
 from beehive.api.attention.model import MAX_HOSTS, NODE
 from beehive.api.attention.rollouts import describe_warnings, has_version, passed_at
+from beehive.api.etcd import TWO_VOTERS
 from beehive.api.kinds import reference
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
+from beehive.api.work import Reboot, summary_of, work_of
 from beehive.environment import parse_time
 from beehive.text import as_sentence, one_line, some
 
@@ -31,7 +33,7 @@ FAILURE = "failure"
 _TYPES = {Severity.CRITICAL: FAILURE, Severity.WARNING: WARNING}
 _ENDS = {
     End.RESOLVED: "This no longer needs a person.",
-    End.REPLACED: "Another attempt, job, revision or problem has taken its place. The cause may remain.",
+    End.REPLACED: "The work was retried or changed, or now has another problem. The cause may remain.",
     End.DELETED: "An object that it was about has been deleted. The cause may remain.",
     End.SUSPENDED: "The work is suspended. The cause may remain.",
     End.HELD: "A host is held, and so is not reported. The cause may remain.",
@@ -127,6 +129,8 @@ def about_ends(objects: Objects, problems: Sequence[Problem], told: Sequence[Not
             end = end_of_work(uid, topic, notice.revision, objects, problems)
         has_another = any(problem.uid == uid for problem in problems)
         cause = "It still needs a person for another reason." if has_another else _ENDS[end]
+        if topic == Topic.ETCD_UNHEALTHY and not has_another and objects.etcd and objects.etcd.voters == 2:
+            cause = TWO_VOTERS
         type_ = SUCCESS if end == End.RESOLVED else INFO
         yield Notice(notice.subject, notice.occurrence, f"{end}: {notice.title}", cause, "beehive status", type_)
 
@@ -198,6 +202,13 @@ def _describe_beginning(status: RolloutStatus) -> str:
     return text
 
 
+def _describe_goal(job: NodeUpgradeJob) -> str:
+    """Name the program and its version, or the images or fields. A rollback may have a version for each node."""
+    goal = "" if job.spec.is_rollback or isinstance(work_of(job.spec), Reboot) else summary_of(job.spec)
+    subject = " ".join(filter(None, (job.spec.target, goal)))
+    return f"{subject}: " if subject else ""
+
+
 def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
     """Return the message for a job that has ended, and that does not need a person itself."""
     status = job.status
@@ -210,7 +221,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
         subject=f"{job.metadata.uid}/{'ended' if has_completed else Topic.FAILED}",
         occurrence=str(status.observed_retry),
         title=f"Job {reference(job)} has {'completed' if has_completed else 'failed'}",
-        cause=f"{damage} {describe_end(job)}".lstrip(),
+        cause=f"{damage} {_describe_goal(job)}{describe_end(job)}".lstrip(),
         command=f"beehive job describe {reference(job)}",
         type=SUCCESS if has_completed and has_served and is_clean else WARNING,
         happened_at=parse_time(status.completion_time),

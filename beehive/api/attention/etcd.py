@@ -41,6 +41,10 @@ def judge(state: EtcdState, nodes: Mapping[str, Node], now: float) -> Iterator[P
     for code in ConcernCode:
         if alike := [concern for concern in unexplained if concern.code == code]:
             cause = "; ".join(": ".join(filter(None, (concern.name, concern.text))) for concern in alike)
+            if code == ConcernCode.UNHEALTHY and state.responding < state.voters:
+                cause += (
+                    f"; {state.responding} of {state.voters} voters respond, and {state.voters // 2 + 1} are needed"
+                )
             problem = _problem(Topic(code), min(concern.since for concern in alike), cause)
             yield problem.with_hosts({concern.name for concern in alike if concern.name})
 

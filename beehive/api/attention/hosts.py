@@ -12,6 +12,7 @@ from beehive.api.health import health_of, may_be_unhealthy
 from beehive.api.inventory import (
     HEALTHY,
     HOST_SHUTTING_DOWN,
+    UNKNOWN_HEALTH,
     Health,
     history_key,
     history_of,
@@ -21,7 +22,7 @@ from beehive.api.inventory import (
 from beehive.api.kinds import kind_of, reference
 from beehive.api.last_change import last_change_on
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
-from beehive.api.nodeupgradejob import FAILURE, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.version import is_newer, same
@@ -202,7 +203,8 @@ def judge(objects: Objects, known: Sequence[Problem], now: float) -> Iterable[Pr
     for result in find_failures(objects.jobs, objects.nodes, _CHANGED_NOTHING):
         change = _change_of(result, objects)
         if change.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED):  # The host has said so itself.
-            problems.append(_problem(change, Topic.BROKEN, "it may be out of service"))
+            if not _is_changing_again(change, objects):
+                problems.append(_problem(change, Topic.BROKEN, "it may be out of service"))
         elif kind_of(result.job).disrupts and (problem := _judge_change(change, now)):
             problems.append(problem)
     problems += filter(None, (_judge_change(change, now) for change in _list_other_changes(objects)))
@@ -212,6 +214,15 @@ def judge(objects: Objects, known: Sequence[Problem], now: float) -> Iterable[Pr
     for problem in (*_with_shared_outages(problems, objects), *_list_unrecovered(known, objects.nodes)):
         worst.setdefault(problem.name, problem)
     return worst.values()
+
+
+def _is_changing_again(change: _Change, objects: Objects) -> bool:
+    """Return whether a new attempt hides the host's health. A problem that still stands is then a `known` one."""
+    health = health_of(change.node, change.target)
+    if health is None or health.state != UNKNOWN_HEALTH:
+        return False
+    entries = (entry for job in objects.jobs if job.status.in_progress for entry in job.status.node_status or ())
+    return any(entry.node_name == change.node.metadata.name and entry.phase == IN_PROGRESS for entry in entries)
 
 
 def _with_shared_outages(problems: Iterable[Problem], objects: Objects) -> Iterator[Problem]:

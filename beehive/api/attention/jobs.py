@@ -70,13 +70,21 @@ def describe_end(job: NodeUpgradeJob) -> str:
     if status.phase == api.COMPLETED and not status.node_status:
         return "It has selected no node."
     text = f"{status.successful:,} {outcome_of(job)}, {status.failed + status.unknown:,} failed"
-    text += f", {status.skipped:,} skipped."
+    text += f", {status.skipped:,} skipped.{_describe_unavailable(job)}"
     for code, names in warned_nodes(status.node_status or ()).items() if status.warnings else ():
         text += f" Warning for {listed(names)}: {meaning_of(code)}."
     failed = next((entry for entry in status.node_status or () if entry.phase in (api.FAILURE, api.UNKNOWN)), None)
     if failed is None:
         return text
     return f"{text} {failed.node_name}: {': '.join(filter(None, (failed.reason_code or failed.phase, failed.reason)))}"
+
+
+def _describe_unavailable(job: NodeUpgradeJob) -> str:
+    skipped = (entry for entry in job.status.node_status or () if entry.phase == api.SKIPPED)
+    names = [
+        entry.node_name for entry in skipped if entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NOT_READY)
+    ]
+    return f" These were unavailable, and get the change only with a retry: {listed(names)}." if names else ""
 
 
 def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes: bool) -> Iterator[Problem]:

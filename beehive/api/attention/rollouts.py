@@ -20,6 +20,7 @@ from beehive.api.attention.model import (
     problem_of_waits,
 )
 from beehive.api.inventory import running_version
+from beehive.api.kubeadm import KUBERNETES_TARGET
 from beehive.api.meta import condition
 from beehive.api.node import Node, hold_of
 from beehive.api.noderollout import NodeRollout, RolloutStatus
@@ -29,7 +30,7 @@ from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import matches, selected
 from beehive.api.version import is_newer, same
 from beehive.environment import parse_time, rfc3339
-from beehive.text import one_line
+from beehive.text import one_line, some
 
 _SOURCE_PATIENCE = 3600.0
 _WAITS_FOR_UPGRADED = (RolloutReason.NODES_AWAY, RolloutReason.HEALTH_UNKNOWN)
@@ -97,7 +98,7 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Proble
         problem = problem_of_waits(rollout, Topic.INVALID, changed_at(rollout, api.STALLED))
         yield replace(problem, occurrence=str(rollout.metadata.generation))
         return
-    problems = [_find_stop(rollout), harm.judge(rollout, objects, now)]
+    problems = [_find_stop(rollout, objects), harm.judge(rollout, objects, now)]
     if not rollout.spec.suspend and not status.is_auto_suspended:
         problems += (_judge_revision(rollout, objects, now), _judge_releases(rollout, objects, now))
     yield from filter(None, problems)
@@ -106,7 +107,7 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Proble
         yield problem_of(rollout, Topic.CONFLICT, changed_at(rollout, api.CONFLICT), conflict.message)
 
 
-def _find_stop(rollout: NodeRollout) -> Problem | None:
+def _find_stop(rollout: NodeRollout, objects: Objects) -> Problem | None:
     """Return the problem of a rollout which says itself that it waits for a person."""
     status = rollout.status
     name = rollout.metadata.name
@@ -121,6 +122,7 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
         if is_rolling_back and status.failure.reason != RolloutReason.UNDONE:
             cause = f"stage {status.failure.stage} failed: {status.failure.message}; it is rolling back"
             problem = problem_of(rollout, Topic.FAILED, since, cause)
+        problem = replace(problem, remedy=problem.remedy or _advise_after_failure(rollout, objects))
         if status.warnings:
             problem = replace(problem, cause=one_line(f"{problem.cause}.{describe_warnings(status)}"))
         if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
@@ -130,11 +132,30 @@ def _find_stop(rollout: NodeRollout) -> Problem | None:
         return replace(problem, occurrence=attempt)
     if status.phase == api.AWAITING_APPROVAL:
         approve = f"beehive rollout approve {name} {status.stage} --revision {status.revision}"
-        cause = f"stage {status.stage} is done"
+        cause = ", and ".join(filter(None, (f"stage {status.stage} is done", _describe_upgraded(rollout, objects))))
         problem = problem_of(rollout, Topic.AWAITING_APPROVAL, _advanced_at(rollout), cause, approve)
         remedy = "if its hosts work as they should, approve it"
         return replace(problem, remedy=remedy, occurrence=f"{attempt}/{status.stage}")
     return None
+
+
+def _advise_after_failure(rollout: NodeRollout, objects: Objects) -> str:
+    name = rollout.metadata.name
+    status = rollout.status
+    if status.phase == api.ROLLED_BACK and status.reason != RolloutReason.ROLLBACK_INCOMPLETE:
+        return (
+            f"it has been rolled back; choose the previous version or a corrected one with beehive rollout set {name}"
+        )
+    upgraded = _describe_upgraded(rollout, objects) if status.phase == api.FAILED else ""
+    if not upgraded or rollout.spec.template.target == KUBERNETES_TARGET:  # A control plane cannot go back.
+        return ""
+    return f"{upgraded}; if that release is at fault, use beehive rollout undo {name}"
+
+
+def _describe_upgraded(rollout: NodeRollout, objects: Objects) -> str:
+    names = selected(rollout.spec.job_spec(), objects.nodes)
+    upgraded = [name for name in names if has_version(objects.nodes[name], rollout)]
+    return f"{rollout.status.version} runs on {some(upgraded)}" if upgraded else ""
 
 
 def _advanced_at(rollout: NodeRollout) -> float:

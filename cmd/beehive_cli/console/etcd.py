@@ -4,6 +4,7 @@ import re
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.attention import Objects, Problem, Topic, find_problems
 from beehive.api.etcd import TURN_KEY, Turn, decode_turn
@@ -177,6 +178,16 @@ def healthy(report: Report, now: float) -> bool:
     return report.healthy and not stale(report, now)
 
 
+def with_turn(report: Report, turn: Turn | None) -> Report:
+    """Return the report with the answers that hold during a turn. An observer judges only what it has probed."""
+    if turn is None:
+        return report
+    if verdict(report, {}).spares_healthy_voter:
+        members = tuple(replace(row, may_go_down="no") if row.may_go_down else row for row in report.members)
+        report = replace(report, members=members, may_go_down=f"No: {turn.describe()}.")
+    return replace(report, may_add=turn.describe()) if turn.is_assigned or report.may_add == "yes" else report
+
+
 def lines(report: Report, now: float, screen: int | None = None, turn: Turn | None = None) -> list[str]:
     """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
     rows = [HEADER, *(_row(member, now) for member in report.members)]
@@ -188,11 +199,10 @@ def lines(report: Report, now: float, screen: int | None = None, turn: Turn | No
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
     notes += map(_describe_problem, problems_of(report, turn, now))
-    go_down_answer = report.may_go_down
     if turn:
-        notes.append(f"Turn: {turn.describe()}, since {format_age(_since(turn.since, now))} ago.")
-        if verdict(report, {}).spares_healthy_voter:
-            go_down_answer = "No other, until that turn has ended."
+        notes.append(f"Turn: {turn.describe()}. It began {format_age(_since(turn.since, now))} ago.")
+    report = with_turn(report, turn)
+    go_down_answer = report.may_go_down
     add_answer = "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
     # If etcd's state is unknown, both questions have the same answer. `may_go_down` already says "Unknown" with the
     # reason, whereas `add` would wrongly say "No".

@@ -11,11 +11,13 @@ from beehive.api import noderebootpolicy, noderollout
 from beehive.api.attention import Objects
 from beehive.api.attention.hosts import find_failures
 from beehive.api.attention.jobs import has_ended, is_orphan, owner_uid
-from beehive.api.etcd import Turn
+from beehive.api.attention.model import NODE
+from beehive.api.etcd import TWO_VOTERS, Turn
 from beehive.api.kinds import KINDS, UPGRADES, reference
+from beehive.api.node import is_edge
 from beehive.api.waits import WaitCode, WaitStatus, waits_of
 from beehive.errors import BeehiveError
-from beehive.text import as_sentence
+from beehive.text import as_sentence, some
 from beehive_cli.console import etcd, fleet
 from beehive_cli.console.job.client import Jobs
 from beehive_cli.console.node.client import list_nodes
@@ -54,7 +56,7 @@ class Work(Struct, frozen=True):
 
 class EtcdSummary(Struct, frozen=True):
     healthy: bool | None
-    """None if there is no current report."""
+    """None if there is no current report, or if it cannot tell."""
     message: str
 
 
@@ -69,6 +71,10 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """The number of all Nodes and of those in each state, or None if they could not be listed."""
     versions: dict[str, dict[str, int]]
     """By target and version, the number of nodes."""
+    unconnected: list[str]
+    """The Nodes that are Ready although their agent has lost its connection."""
+    unmanaged: int
+    """The number of Nodes that are not edge nodes and have never had an agent. `versions` leaves them out."""
     etcd: EtcdSummary
 
 
@@ -121,13 +127,17 @@ def summarize(
     nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
     failed = {result.entry.node_name for result in find_failures(objects.jobs, objects.nodes)}
     states = fleet.find_states([node.summary for node in nodes], failed, now)
+    managed = [node for node in nodes if node.summary.connected is not None or is_edge(node.node)]
+    counts = {"all": len(nodes), **{state: len(names) for state, names in states.items()}}
     return FleetStatus(
         attention=fleet.list_attention(objects, now, knows_nodes=knows_nodes),
         unreadable=unreadable,
         work=list(_list_work(objects)),
-        nodes={"all": len(nodes), **{state: len(names) for state, names in states.items()}} if knows_nodes else None,
-        versions={target: dict(rows) for target, rows in fleet.count_versions(nodes).items()},
-        etcd=_summarize_etcd(report, now),
+        nodes=counts if knows_nodes else None,
+        versions={target: dict(rows) for target, rows in fleet.count_versions(managed).items()},
+        unconnected=sorted(states["offline"] - states["notReady"]),
+        unmanaged=len(nodes) - len(managed),
+        etcd=_summarize_etcd(report, turn, now),
     )
 
 
@@ -149,22 +159,37 @@ def _list_work(objects: Objects) -> Iterator[Work]:
             yield Work(policy.kind, name, phase, title, waits_of(policy.status))
     for job in objects.jobs:
         if not has_ended(job) and (not owner_uid(job) or not objects.has_all_owners or is_orphan(job, objects)):
-            title = f"Job {reference(job)} ({change_of(job)}) is {phase_of(job)}: {job.status.done or 'none'} done"
+            change = " ".join(filter(None, (job.spec.target, change_of(job))))
+            title = f"Job {reference(job)} ({change}) is {phase_of(job)}: {job.status.done or 'none'} done"
             yield Work(job.kind, job.metadata.name, job.status.phase, title, waits_of(job.status))
 
 
-def _summarize_etcd(report: Report | str, now: float) -> EtcdSummary:
+def _summarize_etcd(report: Report | str, turn: Turn | None, now: float) -> EtcdSummary:
     if isinstance(report, str):
         return EtcdSummary(None, report)
     if why := etcd.stale(report, now):
         return EtcdSummary(None, why)
-    state = "Healthy." if report.healthy else "Not healthy; beehive etcd status says why."
-    return EtcdSummary(report.healthy, f"{state} May a node go down now? {report.may_go_down}")
+    answer = f"May a node go down now? {etcd.with_turn(report, turn).may_go_down}"
+    if report.healthy:
+        return EtcdSummary(True, f"Healthy. {TWO_VOTERS if report.voters == 2 else answer}")
+    return _summarize_doubt(report, turn, now, answer)
+
+
+def _summarize_doubt(report: Report, turn: Turn | None, now: float, answer: str) -> EtcdSummary:
+    """Tell a fault from a check that has not been made, and from the restart of a server by a job."""
+    affected = [row.node for row in report.members if row.db_size is None or row.is_doubtful or row.status != "True"]
+    if report.unknown and not (affected or report.alarms):
+        return EtcdSummary(None, f"Its health is unknown. {answer}")
+    if turn and turn.is_assigned and affected == [turn.node] and not etcd.problems_of(report, turn, now):
+        return EtcdSummary(False, f"The member on {turn.node} does not count while a job restarts it. {answer}")
+    return EtcdSummary(False, f"Not healthy; beehive etcd status says why. {answer}")
 
 
 def format_status(status: FleetStatus, now: float, screen: int | None) -> list[str]:
     """Return the lines of the text. Long lists are cut, and say where the rest is."""
-    lines = [*_attention_lines(status, now), "", *_work_lines(status.work, now), "", _node_line(status.nodes)]
+    lines = [*_attention_lines(status, now), "", *_work_lines(status.work, now), "", _node_line(status)]
+    if status.unconnected:
+        lines.append(f"  Ready, but the agent is not connected: {some(status.unconnected)}. Next: beehive doctor")
     rows = [
         [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]
         for target, counts in status.versions.items()
@@ -181,7 +206,8 @@ def _attention_lines(status: FleetStatus, now: float) -> Iterator[str]:
     elif not status.unreadable:
         yield "Nothing needs a person."
     for item in status.attention[:_MAX_SHOWN]:
-        yield f"  {item['title']} ({since(item['since'], now)} ago)" if item["since"] else f"  {item['title']}"
+        began = None if item["kind"] == NODE else item["since"]  # A host's time is that of its change.
+        yield f"  {item['title']} ({since(began, now)} ago)" if began else f"  {item['title']}"
         advice = (item["cause"], as_sentence(item["remedy"]), f"Next: {item['command']}")
         yield from (f"    {line}" for line in advice if line)
     yield from _count_rest(status.attention)
@@ -191,6 +217,8 @@ def _work_lines(work: Sequence[Work], now: float) -> Iterator[str]:
     yield "In progress:" if work else "No work is in progress."
     for item in work[:_MAX_SHOWN]:
         yield f"  {item.title}"
+        if item.phase == noderollout.AWAITING_APPROVAL:  # What needs a person has said the rest.
+            continue
         obstacles = [wait for wait in item.waits if wait.code != WaitCode.IN_PROGRESS]
         yield from (f"    {line}" for line in describe_waits((obstacles or item.waits)[:2], now))
     yield from _count_rest(work)
@@ -200,11 +228,13 @@ def _count_rest(items: Sequence[object]) -> list[str]:
     return [f"  … and {len(items) - _MAX_SHOWN:,} more: beehive status -o yaml"] if len(items) > _MAX_SHOWN else []
 
 
-def _node_line(counts: dict[str, int] | None) -> str:
+def _node_line(status: FleetStatus) -> str:
+    counts = status.nodes
     if counts is None:
         return "Nodes: unknown"
     states = [
         f"{count:,} {_STATE_NAMES.get(state, state)}" for state, count in counts.items() if count and state != "all"
     ]
+    unmanaged = f", including {status.unmanaged:,} without an agent" if status.unmanaged else ""
     details = f" ({', '.join(states)}; see beehive node list)" if states else ""
-    return f"Nodes: {counts['all']:,}{details}"
+    return f"Nodes: {counts['all']:,}{unmanaged}{details}"

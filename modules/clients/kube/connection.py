@@ -298,7 +298,8 @@ def explain(error: BaseException) -> str:
         return f"its certificate is not trusted ({error.certificate_error}); set informer.caFile"
     if isinstance(error, aiohttp.ClientConnectorError) and error.os_error.errno:
         return _error_text(error.os_error)
-    if isinstance(error, aiohttp.ServerDisconnectedError | aiohttp.ClientPayloadError):
+    is_reset = isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, ConnectionResetError)
+    if is_reset or isinstance(error, aiohttp.ServerDisconnectedError | aiohttp.ClientPayloadError):
         return "the connection was closed unexpectedly"
     return _error_text(error)
 

@@ -17,7 +17,13 @@ def state_of(report: Report | None, turn: Turn | None) -> EtcdState:
     if report is None:
         return EtcdState(turn=turn)
     concerns = (replace(concern, since=parse_time(report.first_seen.get(_key(concern)))) for concern in _list(report))
-    return EtcdState(concerns=tuple(concerns), valid_until=probed_at(report) + stale_after(report), turn=turn)
+    return EtcdState(
+        concerns=tuple(concerns),
+        valid_until=probed_at(report) + stale_after(report),
+        turn=turn,
+        voters=report.voters,
+        responding=report.responding,
+    )
 
 
 def stale_after(report: Report) -> float:

@@ -10,7 +10,7 @@ from beehive.api import noderollout
 from beehive.api.attention import Topic
 from beehive.api.etcd import TURN_KEY, Turn, decode_turn
 from beehive.api.inventory import connection_of, inventory_of, is_connected
-from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
+from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_edge, is_etcd
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
@@ -83,7 +83,8 @@ async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node]
     if upgradable:
         allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
         image = allowed[0] if allowed else "REPOSITORY"
-        job = f"--target beehive --version v{cluster.version} --image {image} --selector {EDGE_LABEL}"
+        selector = EDGE_LABEL if all(map(is_edge, connected)) else "kubernetes.io/os=linux"
+        job = f"--target beehive --version v{cluster.version} --image {image} --selector {selector}"
         fix = f"beehive job create agents {job}"
         findings.append(check.warning(f"the agent is older than {cluster.version} on {some(upgradable)}", fix))
     return findings

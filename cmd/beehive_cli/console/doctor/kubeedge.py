@@ -28,7 +28,7 @@ async def kubeedge(cluster: Cluster, check: Check) -> list[Finding]:
         text = "jobs are stored in phase Init, which makes CloudCore's memory grow"
         findings.append(check.warning(text, cluster.helm("config.taskmanager.cloud.initPhase=auto")))
     text = "EdgeCore's task manager shows only on its host; it gets no task while CloudCore's is off"
-    return [*findings, check.unknown(text, "beehive edge doctor")]
+    return [*findings, check.unknown(text, "on an edge host, run: beehive edge doctor")]
 
 
 async def _task_manager(cluster: Cluster, check: Check) -> Finding:

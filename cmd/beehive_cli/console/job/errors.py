@@ -17,16 +17,16 @@ def error_for(reply: Reply, verb: str, subject: str, where: str, kind: JobKind =
         )
     # For a missing object, the reason is NotFound. Any other 404, or one for a new object, means a missing CRD.
     if reply.status == 404 and (status.reason != "NotFound" or verb == "create"):
+        advice = "" if kind.work else ": Beehive is not installed there. `beehive doctor` says how to install it"
         return RejectedError(
-            f"{where} has no {kind.name}s{'' if kind.work else ': Beehive is not installed there'}. "
-            f"To install the CRD, run: {kind.crd_command} | kubectl apply -f -"
+            f"{where} has no {kind.name}s{advice}. To install the CRD, run: {kind.crd_command} | kubectl apply -f -"
         )
     if reply.status == 404:
         return RejectedError(f"There is no job {subject}. To list the jobs, run: beehive job list")
     if reply.status == 409 and verb == "create":
         return RejectedError(f"Job {subject} already exists. To inspect it, run: beehive job describe {subject}")
     if reply.status in (429, 503, 504):
-        return UnavailableError(f"{where} is too busy to respond ({error_message(reply)}). Try again in a moment.")
+        return UnavailableError(f"{where} is too busy to respond for the moment ({error_message(reply)})")
     return RejectedError(_invalid(reply, subject) or f"{where} refused to {verb} {subject}: {error_message(reply)}")
 
 

@@ -27,7 +27,7 @@ from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems
 from beehive.api.warnings import host_warnings, selector_warnings, spec_warnings
-from beehive.api.work import summary_of, work_of
+from beehive.api.work import ConfigUpdate, summary_of, work_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -163,6 +163,8 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
         yield "It is a rollback: each host restores the program and configuration of its backup, and keeps its data."
     elif job.spec.is_rollback and not work_of(job.spec):
         yield "It is a rollback: each host restores its local backup, including its configuration and data."
+    if isinstance(work_of(job.spec), ConfigUpdate) and not job.spec.is_rollback:
+        yield "This plan has not checked the fields. Each host does that before it changes anything."
     if exists:
         yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from beehive.api.inventory import AGENT_TARGET, target_of
 from beehive.api.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
+from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.skew import is_control_plane, server_versions, step_of
 from beehive.api.work import Reboot, work_of
 from beehive.environment import rfc3339
@@ -102,17 +102,21 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
         result.append(f"At most {budget.max_unavailable:,} {group} may be unavailable, counting NotReady Nodes.")
     if spec.pause_seconds:
         result.append(f"After each node, the job pauses for {spec.pause_seconds:,} s.")
-    if spec.drain and spec.target != AGENT_TARGET:
-        result.append("Each node is drained first.")
     if work_of(spec) == Reboot(if_required=True):
         result.append("Each host decides at its turn, and is skipped if no reboot is pending then.")
     started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
     targets = [] if work_of(spec) else [target_of(node, spec.target) for node in started]
     if count := sum(1 for target in targets if target and target.reboots):
         result.append(f"{count:,} of the hosts may reboot.")
-    if not spec.drain and (drained := [node.metadata.name for node in started if drain_of(spec, node)]):
-        result.append(f"These are drained first, because their minor version changes: {some(drained)}.")
-    return [*result, *_control_plane_order(job, started)]
+    return [*result, *drain_remarks(spec, started), *_control_plane_order(job, started)]
+
+
+def drain_remarks(spec: NodeUpgradeJobSpec, nodes: Sequence[Node]) -> list[str]:
+    """Say which of these nodes are drained."""
+    if spec.drain:
+        return [] if spec.target == AGENT_TARGET else ["Each node is drained first."]
+    drained = [node.metadata.name for node in nodes if drain_of(spec, node)]
+    return [f"These are drained first, because their minor version changes: {some(drained)}."] if drained else []
 
 
 def _control_plane_order(job: NodeUpgradeJob, started: list[Node]) -> list[str]:
@@ -138,7 +142,7 @@ def kubeadm_order(servers: Sequence[str]) -> list[str]:
     others = f" Then {', '.join(servers[1:])}, one at a time." if servers[1:] else ""
     return [
         f"Order: control-plane node {servers[0]} goes first, and runs `kubeadm upgrade apply` unless another has."
-        f"{others} The workers follow.",
+        f"{others} Any workers follow.",
         f"The step on {some(servers)} cannot be undone: {NO_WAY_BACK}. A rollback returns only the workers.",
     ]
 

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
+from beehive.api.kubeadm import KUBERNETES_TARGET
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
@@ -252,6 +253,8 @@ def advice(rollout: NodeRollout) -> str:
     if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
         return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
     retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
+    if status.phase == api.FAILED and rollout.spec.template.target != KUBERNETES_TARGET:
+        return f"Upgraded nodes keep the release until you run `beehive rollout undo {name}`. {retry_advice}"
     return retry_advice if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
 
 

@@ -23,7 +23,7 @@ from beehive.api.warnings import host_warnings
 from beehive.environment import rfc3339
 from beehive.text import some
 from beehive_cli.console.job.plan_fleet import absence
-from beehive_cli.console.job.plan_rules import kubeadm_order
+from beehive_cli.console.job.plan_rules import drain_remarks, kubeadm_order
 from beehive_cli.console.output import format_duration, table, wrapped
 from beehive_cli.console.rollout.releases import describe_releases
 from modules.rollout.plan import releases
@@ -130,8 +130,9 @@ def headlines(expected: Preview) -> list[str]:
         head.append(f"Its open jobs have {count_of(len(taken))}, which the stages below leave out: {some(taken)}.")
     if reverting := _find_reverting(snapshot):
         head.append(f"These return to {template.version} before the stages, and keep their data: {some(reverting)}.")
-    ordered = (name for _, names in expected.stages for name in names)
-    if servers := [name for name in ordered if upgrades_control_plane(template, snapshot.observed.nodes[name])]:
+    ordered = [snapshot.observed.nodes[name] for _, names in expected.stages for name in names]
+    head += drain_remarks(template, ordered)
+    if servers := [node.metadata.name for node in ordered if upgrades_control_plane(template, node)]:
         head += kubeadm_order(servers)
     return head
 

@@ -12,4 +12,7 @@ def etcd_view(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) ->
     report = snapshot.etcd
     if isinstance(report, str):
         return {"missing": report, "isOff": snapshot.etcd_is_off}
-    return {"report": report, "stale": bool(etcd.stale(report, now) or snapshot.outage)}
+    return {
+        "report": etcd.with_turn(report, snapshot.etcd_turn),
+        "stale": bool(etcd.stale(report, now) or snapshot.outage),
+    }

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from beehive.api.attention.hosts import may_have_harmed
+from beehive.api.inventory import connection_of, is_connected
 from beehive.api.kinds import kind_of
 from beehive.api.limits import MAX_NODES
 from beehive.api.node import hold_of
@@ -52,7 +53,15 @@ from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, en
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
 from modules.taskmanager.cloud.rules.model import End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending
-from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, list_waits, with_waits
+from modules.taskmanager.cloud.rules.summary import (
+    Note,
+    accepted,
+    activity_of,
+    conditions,
+    counted,
+    list_waits,
+    with_waits,
+)
 
 _replace = msgspec.structs.replace
 _NOT_RETRIED = "not retried while it was offline; repair or hold it first. "
@@ -133,7 +142,8 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     drops_builds = is_retried(job) and not has_users(old)
     builds = None if drops_builds else bind_builds(job, context)
     status = counted(_replace(job.status, builds=builds), all_fitted(entries, old, job))
-    return _with_summary(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
+    noted = [*verifying, *_delayed(entries, context)]
+    return _with_summary(job, status, [*noted, *_cut_off(job, entries, noted, context), *notes], context.now)
 
 
 def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
@@ -161,6 +171,20 @@ def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
         return []
     unstarted = (entry.node_name for entry in entries if entry.phase == IN_PROGRESS and not entry.action_flow)
     return [Note(node, why[node]) for node in unstarted if node in why]
+
+
+def _cut_off(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: list[Note], context: PlanContext) -> list[Note]:
+    """Return a note for each further node in progress whose Node shows that its agent has lost the connection."""
+    noted = {note.node for note in notes}
+    cut_off = []
+    for entry in entries:
+        if entry.phase != IN_PROGRESS or entry.node_name in context.fleet.online or entry.node_name in noted:
+            continue
+        node = context.nodes.get(entry.node_name)
+        if node and connection_of(node) and not is_connected(node):
+            reason = f"not connected; last seen {activity_of(entry, job)}"
+            cut_off.append(Note(entry.node_name, Wait(WaitCode.IN_PROGRESS, reason)))
+    return cut_off
 
 
 def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:

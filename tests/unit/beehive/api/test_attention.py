@@ -10,7 +10,7 @@ from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.api.meta import Condition
 from beehive.api.node import CONTROL_PLANE_LABEL
 from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
-from beehive.api.noderollout import UID_LABEL, StageStatus
+from beehive.api.noderollout import UID_LABEL, Failure, StageStatus
 from beehive.api.nodeupgradejob import DisruptionBudget, JobStatus, LabelSelector, Window
 from beehive.environment import rfc3339
 from modules.notifier import marks, notices
@@ -32,6 +32,7 @@ from tests.support.samples.attention import (
     topics,
     with_readiness,
 )
+from tests.support.samples.health import CHANGING
 
 
 def window(opens, closes):
@@ -178,6 +179,67 @@ def test_host_stays_repaired_through_its_nights():
     failed = job(an_entry("a", "Failure", reason_code="RollbackFailed"), phase="Completed")
     assert topics(0, failed, hosts=[host(health=CRASHED)]) == ["a RollbackFailed"]
     assert topics(DAY, failed, hosts=[host(health=OFF, left=20 * HOUR)]) == []
+
+
+@pytest.mark.parametrize(("health", "expected"), [(CHANGING, []), (CRASHED, ["a RollbackFailed"])])
+def test_next_attempt_does_not_bring_back_a_failed_rollback_that_was_repaired(health, expected):
+    failed = job(an_entry("a", "Failure", reason_code="RollbackFailed"), phase="Completed")
+    retry = job(an_entry("a", "InProgress"), name="retry")
+
+    assert topics(0, failed, retry, hosts=[host(health=health)]) == expected
+
+
+def test_failed_rollback_that_was_never_repaired_stands_during_the_next_attempt():
+    failed = job(an_entry("a", "Failure", reason_code="RollbackFailed"), phase="Completed")
+    retry = job(an_entry("a", "InProgress"), name="retry")
+    known = find_problems(objects_of(failed, hosts=[host(health=CRASHED)]), START)
+
+    problems = find_problems(objects_of(failed, retry, hosts=[host(health=CHANGING)]), START, known)
+
+    assert [problem.topic for problem in problems] == ["RollbackFailed"]
+
+
+@pytest.mark.parametrize(("version", "is_advised"), [(NEW, True), ("v1.0.0", False)])
+def test_failed_rollout_advises_its_undo_while_a_host_runs_the_release(version, is_advised):
+    failure = Failure(stage="all", reason="NodesUnhealthy", message="it has crashed")
+    work = rollout(phase="Failed", failure=failure, spec={"selector": {}})
+
+    (problem,) = find_problems(objects_of(work, hosts=[host(version=version)]), START)
+
+    assert ("beehive rollout undo north" in problem.remedy) == is_advised
+
+
+def test_rollout_that_was_rolled_back_says_so_and_how_to_go_on():
+    failure = Failure(stage="all", reason="NodesUnhealthy", message="it has crashed")
+
+    (problem,) = find_problems(objects_of(rollout(phase="RolledBack", failure=failure)), START)
+
+    assert "rolled back" in problem.remedy
+    assert "beehive rollout set north" in problem.remedy
+
+
+def test_end_of_a_job_names_its_release_and_the_hosts_that_it_left_out():
+    entries = (
+        an_entry("a", "Successful"),
+        an_entry("b", "Skipped", reason_code="AlreadyAtVersion"),
+        an_entry("c", "Skipped", reason_code="NotConnected"),
+    )
+    work = job(*entries, phase="Completed", target="app")
+    work = replace(work, status=replace(work.status, completion_time=rfc3339(START)))
+
+    (notice,) = notices.about_news(objects_of(work), (), START)
+
+    assert notice.cause.startswith(f"app {NEW}: 1 upgraded")
+    assert notice.cause.endswith("These were unavailable, and get the change only with a retry: c.")
+
+
+def test_request_for_approval_names_the_hosts_to_look_at():
+    work = rollout(phase="AwaitingApproval", spec={"selector": {}})
+    objects = objects_of(work, hosts=[host("a", version=NEW), host("b")])
+
+    (problem,) = find_problems(objects, START)
+
+    assert problem.cause == f"stage all is done, and {NEW} runs on a"
 
 
 def test_host_that_a_reboot_has_lost_is_named_with_its_job():

@@ -1,13 +1,27 @@
 """`beehive status` shows what the top of the fleet page shows."""
 
+import pytest
 from msgspec.structs import replace
 
+from beehive.api.attention import Objects, find_problems
+from beehive.api.etcd import Turn
 from beehive.api.noderollout import UID_LABEL
+from beehive.api.waits import line_of, wait_of
+from beehive.environment import rfc3339
+from beehive_cli.console import etcd
 from beehive_cli.console.status import format_status, summarize
 from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views.etcd import etcd_view
 from beehive_cli.ui.views.fleet import Fleet
-from tests.support.fakes.jobs import NEW, OLD, START
+from modules.etcdmanager.decide.voter_checks import COUNTING
+from modules.etcdmanager.publish.concerns import dated, state_of
+from modules.notifier import notices
+from tests.support.console.etcd import report_of
+from tests.support.etcd.members import DEAD, NOW, THREE, WELL
+from tests.support.fakes.jobs import NEW, OLD, START, a_node
 from tests.support.samples.attention import CRASHED, HOUR, completed, ended, host, job, objects_of, rollout
+
+TURN = Turn(since=rfc3339(NOW - 10), node="server-3", job="k8s", uid="uid")
 
 
 def test_status_agrees_with_the_page():
@@ -38,3 +52,96 @@ def test_many_problems_fit_on_one_screen():
 
     assert len(lines) <= 30
     assert lines.count("  … and 47 more: beehive status -o yaml") == 2
+
+
+def test_node_without_an_agent_is_not_listed_as_a_target():
+    objects = objects_of(hosts=[host("a"), a_node("cloud-1", edge=False)])
+
+    status = summarize(objects, {}, "none", START)
+
+    assert list(status.versions) == ["app"]
+    assert "Nodes: 2, including 1 without an agent" in format_status(status, START, None)
+
+
+def test_edge_node_whose_agent_has_not_reported_stays_in_the_versions():
+    status = summarize(objects_of(hosts=[a_node("edge-1")]), {}, "none", START)
+
+    assert status.versions == {"No report from an agent": {OLD: 1}}
+
+
+def test_job_is_listed_with_its_target():
+    (work,) = summarize(objects_of(job(target="app")), {}, "none", START).work
+
+    assert f"(app {NEW})" in work.title
+
+
+@pytest.mark.parametrize(("turn", "answer"), [(None, "Yes"), (TURN, "No: server-3 has the turn")])
+def test_every_view_gives_the_same_answer_on_whether_a_server_may_go_down(turn, answer):
+    report = report_of()
+
+    status = summarize(objects_of(), {}, report, NOW, turn)
+    page = etcd_view(Snapshot(etcd=report, etcd_turn=turn), {}, NOW)
+    *_, may_go_down, may_add = etcd.lines(report, NOW, turn=turn)
+
+    assert f"go down now? {answer}" in status.etcd.message
+    assert page["report"].may_go_down.startswith(answer)
+    assert answer in may_go_down
+    assert answer in may_add
+
+
+def test_restart_by_a_job_is_not_shown_as_a_fault():
+    report = dated(report_of(THREE, {**WELL, 3: DEAD}), None)
+
+    status = summarize(objects_of(), {}, report, NOW, TURN)
+
+    assert status.etcd.message.startswith("The member on server-3 does not count while a job restarts it.")
+    assert status.etcd.healthy is False
+    assert "remove it" not in "".join(etcd.lines(report, NOW, turn=TURN))
+
+
+@pytest.mark.parametrize("turn", [None, replace(TURN, node="server-2"), replace(TURN, unassigned=TURN.since)])
+def test_member_that_no_job_restarts_is_shown_as_a_fault(turn):
+    status = summarize(objects_of(), {}, dated(report_of(THREE, {**WELL, 3: DEAD}), None), NOW, turn)
+
+    assert status.etcd.message.startswith("Not healthy")
+
+
+def test_first_report_is_neither_healthy_nor_unhealthy():
+    report = replace(report_of(), healthy=False, unknown=COUNTING)
+
+    status = summarize(objects_of(), {}, report, NOW)
+
+    assert status.etcd.healthy is None
+    assert status.etcd.message.startswith("Its health is unknown.")
+
+
+def test_ready_node_without_a_connection_points_to_the_doctor():
+    hosts = [host("a"), host("cut-off", left=0), host("dead", left=0, ready=False)]
+
+    lines = format_status(summarize(objects_of(hosts=hosts), {}, "none", START), START, None)
+
+    assert "  Ready, but the agent is not connected: cut-off. Next: beehive doctor" in lines
+
+
+def test_approval_is_asked_for_once():
+    wait = wait_of("AwaitingApproval", "done", remedy="approve it", command="beehive rollout approve north all")
+    objects = objects_of(rollout(phase="AwaitingApproval", waits=(wait,), waiting=line_of([wait])))
+
+    lines = format_status(summarize(objects, {}, "none", START), START, None)
+
+    assert "".join(lines).count("beehive rollout approve") == 1
+
+
+@pytest.mark.parametrize(("voters", "asks_for_more"), [(2, True), (3, False)])
+def test_removal_that_leaves_two_voters_is_no_all_clear(voters, asks_for_more):
+    broken = Objects(etcd=state_of(dated(report_of(THREE, {**WELL, 3: DEAD}), None), None))
+    problems = find_problems(broken, NOW)
+    told = list(notices.about_problems(problems, problems))
+    report = replace(report_of(), voters=voters)
+
+    (end,) = notices.about_ends(Objects(etcd=state_of(report, None)), (), told)
+    status = summarize(objects_of(), {}, report, NOW)
+
+    assert "2 of 3 voters respond" in told[0].cause
+    assert ("Add a third server" in end.cause) == asks_for_more
+    assert ("Add a third server" in status.etcd.message) == asks_for_more

@@ -166,7 +166,7 @@ def _finish_if_stable(
         message = f"the target's health is unknown: {doubt}"
         deadline = _time_after(max(since(entry), until), settings.timeout_seconds, context)
         if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
-            return entry, message
+            return entry, f"waiting for a report that the target is healthy ({doubt})"
         return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), None
     if unverified := _await_etcd_member(job, entry, max(since(entry), until), context):
         return unverified

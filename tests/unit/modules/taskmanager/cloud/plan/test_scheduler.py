@@ -25,6 +25,7 @@ from tests.support.fakes.jobs import (
     with_spec,
     with_status,
 )
+from tests.support.samples.attention import host
 from tests.support.taskmanager.planning import begun, entry_changed, planned, settled, written
 
 FIVE = ("a", "b", "c", "d", "e")
@@ -340,3 +341,12 @@ def test_note_about_a_node_that_has_since_finished_is_left_out() -> None:
         summary.Note("b", Wait(WaitCode.OFFLINE, "not Ready")),
     ]
     assert summary.list_waits(a_job("a", "b"), entries, notes) == [wait_of(WaitCode.OFFLINE, "not Ready", ["b"])]
+
+
+@pytest.mark.parametrize(("left", "is_named"), [(10, True), (None, False)])
+def test_node_in_progress_is_named_once_its_node_shows_the_lost_connection(left, is_named):
+    job = begun(a_job("a"), {"a": host()})
+
+    job = settled(job, nodes={"a": host(left=left)}, online=fleet(), at=60)
+
+    assert ("not connected; last seen" in job.status.waiting) == is_named
