@@ -40,10 +40,13 @@ def _read_rows(database: Path, kind: str) -> list[str | bytes] | None:
 
 
 def read_node(database: Path) -> dict[str, Any]:
-    """Return the one Node in EdgeCore's database. It is empty if it is unknown."""
+    """Return the Node in EdgeCore's database. It is empty if it is unknown.
+
+    v1.22 stores it in the namespace `default`, and v1.23 in `null`, so a host may have an outdated second copy.
+    """
     with contextlib.suppress(msgspec.MsgspecError, ValueError, TypeError):
-        (row,) = _read_rows(database, "node") or []
-        return dict(msgspec.json.decode(row))
+        copies = [dict(msgspec.json.decode(row)) for row in _read_rows(database, "node") or ()]
+        return max(copies, key=lambda node: int(setting(node, "metadata.resourceVersion", "0")))
     return {}
 
 

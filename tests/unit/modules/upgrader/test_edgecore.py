@@ -21,6 +21,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.health.probes import HTTP, LEASE, ProbeSpec
 from modules.upgrader.keadm.attempts import run_attempt
+from modules.upgrader.pods.desired import read_labels
 from modules.upgrader.versions import planning
 from modules.upgrader.versions.restore import Restore
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
@@ -163,6 +164,16 @@ def set_pod(host, name, phase, **metadata):
     pod = {"metadata": {"namespace": "shop", "name": name, "uid": name, **metadata}, "status": {"phase": phase}}
     execute(host, "REPLACE INTO meta VALUES (?, 'pod', ?)", name, json.dumps(pod))
     execute(host, "UPDATE meta SET value = value || '+' WHERE type = 'lease'")
+
+
+@pytest.mark.parametrize(("versions", "newest"), [(("9", "10"), "null"), (("10", "9"), "default")])
+def test_node_that_edgecore_has_stored_twice_is_read_from_its_newest_copy(edge, versions, newest):
+    host = edge()
+    for namespace, version in zip(("default", "null"), versions, strict=True):
+        node = {"metadata": {"name": "edge-7", "resourceVersion": version, "labels": {"copy": namespace}}}
+        execute(host, "INSERT INTO meta VALUES (?, 'node', ?)", f"{namespace}/node/edge-7", json.dumps(node))
+
+    assert read_labels(host.layout.database) == {"copy": newest}
 
 
 def run_pod(host, name, kind="empty-dir"):
