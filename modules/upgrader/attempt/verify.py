@@ -148,7 +148,8 @@ def verify_previous(
         keadm_log.warning("%s; only the other probes count", error.reason)
         verify(host, version, [probe for probe in probes if probe.is_local], on_active, sharing)
         reason = attempt.record.reason.removesuffix(_STILL_CUT_OFF) + _STILL_CUT_OFF
-        attempt.record = replace(attempt.record, reason=reason)
+        # A rollback's downtime includes the failed version's run, but that version may have worked all along.
+        attempt.record = replace(attempt.record, reason=reason, down=0.0)
 
 
 def _lacks_lease(error: RejectedError) -> bool:
