@@ -143,9 +143,7 @@ def _advise_after_failure(rollout: NodeRollout, objects: Objects) -> str:
     name = rollout.metadata.name
     status = rollout.status
     if status.phase == api.ROLLED_BACK and status.reason != RolloutReason.ROLLBACK_INCOMPLETE:
-        return (
-            f"it has been rolled back; choose the previous version or a corrected one with beehive rollout set {name}"
-        )
+        return f"it has been rolled back; go on with beehive rollout set {name} --version PREVIOUS-OR-CORRECTED"
     upgraded = _describe_upgraded(rollout, objects) if status.phase == api.FAILED else ""
     if not upgraded or rollout.spec.template.target == KUBERNETES_TARGET:  # A control plane cannot go back.
         return ""

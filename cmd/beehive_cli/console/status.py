@@ -13,6 +13,7 @@ from beehive.api.attention.hosts import find_failures
 from beehive.api.attention.jobs import has_ended, is_orphan, owner_uid
 from beehive.api.attention.model import NODE
 from beehive.api.etcd import TWO_VOTERS, Turn
+from beehive.api.inventory import HEALTHY
 from beehive.api.kinds import KINDS, UPGRADES, reference
 from beehive.api.node import is_edge
 from beehive.api.waits import WaitCode, WaitStatus, waits_of
@@ -21,7 +22,7 @@ from beehive.text import as_sentence, some
 from beehive_cli.console import etcd, fleet
 from beehive_cli.console.job.client import Jobs
 from beehive_cli.console.node.client import list_nodes
-from beehive_cli.console.node.summary import summary
+from beehive_cli.console.node.summary import NodeSummary, summary
 from beehive_cli.console.output import since, table, wrapped
 from beehive_cli.console.reboot_policy import policies
 from beehive_cli.console.rollout.client import ROLLOUTS, Rollouts
@@ -73,6 +74,8 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """By target and version, the number of nodes."""
     unconnected: list[str]
     """The Nodes that are Ready although their agent has lost its connection."""
+    recovered: list[str]
+    """The Nodes with a target that has failed since its last change, and is healthy now."""
     unmanaged: int
     """The number of Nodes that are not edge nodes and have never had an agent. `versions` leaves them out."""
     etcd: EtcdSummary
@@ -136,9 +139,14 @@ def summarize(
         nodes=counts if knows_nodes else None,
         versions={target: dict(rows) for target, rows in fleet.count_versions(managed).items()},
         unconnected=sorted(states["offline"] - states["notReady"]),
+        recovered=sorted(node.summary.name for node in nodes if _has_recovered(node.summary)),
         unmanaged=len(nodes) - len(managed),
         etcd=_summarize_etcd(report, turn, now),
     )
+
+
+def _has_recovered(node: NodeSummary) -> bool:
+    return any(health.failure and health.state == HEALTHY for health in node.health.values())
 
 
 def _list_work(objects: Objects) -> Iterator[Work]:
@@ -190,6 +198,9 @@ def format_status(status: FleetStatus, now: float, screen: int | None) -> list[s
     lines = [*_attention_lines(status, now), "", *_work_lines(status.work, now), "", _node_line(status)]
     if status.unconnected:
         lines.append(f"  Ready, but the agent is not connected: {some(status.unconnected)}. Next: beehive doctor")
+    if names := status.recovered:
+        advice = f"Next: beehive node describe {names[0]}"
+        lines.append(f"  A service has failed since its last change, and runs again: {some(names)}. {advice}")
     rows = [
         [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]
         for target, counts in status.versions.items()

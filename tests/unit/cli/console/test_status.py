@@ -19,7 +19,7 @@ from modules.notifier import notices
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, NOW, THREE, WELL
 from tests.support.fakes.jobs import NEW, OLD, START, a_node
-from tests.support.samples.attention import CRASHED, HOUR, completed, ended, host, job, objects_of, rollout
+from tests.support.samples.attention import CRASHED, HOUR, UP, completed, ended, host, job, objects_of, rollout
 
 TURN = Turn(since=rfc3339(NOW - 10), node="server-3", job="k8s", uid="uid")
 
@@ -145,3 +145,11 @@ def test_removal_that_leaves_two_voters_is_no_all_clear(voters, asks_for_more):
     assert "2 of 3 voters respond" in told[0].cause
     assert ("Add a third server" in end.cause) == asks_for_more
     assert ("Add a third server" in status.etcd.message) == asks_for_more
+
+
+def test_service_that_has_crashed_stays_visible_while_it_runs_again():
+    hosts = [host("a"), host("b", replace(UP, failure="exit code 2")), host("down", CRASHED)]
+
+    lines = format_status(summarize(objects_of(hosts=hosts), {}, "none", START), START, None)
+
+    assert "  A service has failed since its last change, and runs again: b. Next: beehive node describe b" in lines

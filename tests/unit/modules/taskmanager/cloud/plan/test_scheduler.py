@@ -20,6 +20,7 @@ from tests.support.fakes.jobs import (
     fleet,
     nodes,
     phases,
+    result,
     rolled_back,
     success,
     with_spec,
@@ -345,8 +346,10 @@ def test_note_about_a_node_that_has_since_finished_is_left_out() -> None:
 
 @pytest.mark.parametrize(("left", "is_named"), [(10, True), (None, False)])
 def test_node_in_progress_is_named_once_its_node_shows_the_lost_connection(left, is_named):
-    job = begun(a_job("a"), {"a": host()})
+    job = begun(a_job("a"), nodes("a"))
+    job = settled(job, nodes=nodes("a"), node_reports={"a": a_report(action="Upgrade", results=(result("Check"),))})
 
     job = settled(job, nodes={"a": host(left=left)}, online=fleet(), at=60)
 
+    assert job.status.in_progress == 1
     assert ("not connected; last seen" in job.status.waiting) == is_named
