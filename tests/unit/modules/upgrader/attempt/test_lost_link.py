@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.record import host_records
 from modules.upgrader.host.health.probes import HTTP, LEASE, ProbeSpec
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
@@ -67,7 +67,7 @@ def test_change_without_a_link_is_rolled_back_and_names_the_link(host, change):
     assert "this host cannot connect to CloudCore at 127.0.0.1:" in result.reason
     assert result.reason.endswith("CloudCore was unreachable after the rollback too")
     assert host.memory.running == OLD
-    assert [record.down for record in all_records(host.layout).values()] == [0]
+    assert [record.down for record in host_records(host.layout).values()] == [0]
 
 
 @pytest.mark.parametrize("change", [upgrade, configure])
