@@ -82,7 +82,8 @@ class PodVolumes(Part):
 
     def _cover_later_starts(self, edgecore: Witness) -> None:
         try:
-            volumes.hold_at_each_start(edgecore)
+            if edgecore.directory.is_dir():  # A kubelet makes it at its start, so without it no Pod can run.
+                volumes.hold_at_each_start(edgecore)
         except (UnavailableError, OSError) as error:
             keadm_log.warning("the volumes cannot be protected in later starts of EdgeCore: %s", error)
 
