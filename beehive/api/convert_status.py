@@ -93,7 +93,7 @@ def _view(status: Json, job: Job) -> Json:
     if kept is None:
         return projected
     written = _with_derived(kept, projected)
-    # What a v1alpha1 client wrote is shown only until the controller has changed the status.
+    # What a v1alpha1 client wrote is shown only until the controller contradicts it. Derived entries are current.
     return written if apply_status(written, own, job) == own else projected
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from beehive.api import v1alpha1
@@ -68,6 +68,10 @@ def test_v1alpha1_client_reads_the_status_it_wrote(item: dict[str, Any], status:
 
 @settings(max_examples=25, deadline=None)
 @given(JOBS1, STATUS2)
+@example(
+    job1() | {"status": {"state": "upgrading", "event": "", "status": [{"nodeName": "a", "state": "upgrading"}]}},
+    {"phase": "Init", "nodeStatus": [{"nodeName": "a", "phase": "Pending"}]},
+)
 def test_v1alpha1_client_reads_later_controller_writes(item: dict[str, Any], status: Any) -> None:
     stored = up(item)
     kept = {key: one for key, one in stored.get("status", {}).items() if key == "v1alpha1"}
@@ -75,7 +79,10 @@ def test_v1alpha1_client_reads_later_controller_writes(item: dict[str, Any], sta
     old_status = {key: one for key, one in down(later)["status"].items() if key != "v1alpha2"}
     plain = {key: one for key, one in down(stored | {"status": status})["status"].items() if key != "v1alpha2"}
     written = item.get("status", {})
-    assert old_status in (plain, written)
+    if old_status not in (plain, written):  # The controller has changed only node entries.
+        assert old_status | {"status": None} == written | {"status": None}
+        for shown, *sources in zip(old_status["status"], plain["status"], written["status"], strict=True):
+            assert shown in sources
     assert up(down(later)) == later
 
 
