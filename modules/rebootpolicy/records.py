@@ -165,7 +165,9 @@ def find_awaited(status: RebootPolicyStatus, usage: Usage) -> WaitStatus | None:
     ends = [soak.due for soak in open_soaks.values() if not soak.doubt]
     if not ends:
         return None
-    return wait_of(WaitCode.PAUSE, f"pausing between nodes until {max(ends) or 'the rebooted host has reported'}")
+    # Only the host's answer at that time shows how much of the pause it has spent starting, which does not count.
+    until = f"{max(ends)} at the earliest" if max(ends) else "the rebooted host has reported"
+    return wait_of(WaitCode.PAUSE, f"pausing between nodes until {until}")
 
 
 def must_halt(status: RebootPolicyStatus, usage: Usage) -> bool:

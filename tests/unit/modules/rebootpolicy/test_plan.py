@@ -371,7 +371,7 @@ def test_pause_also_holds_between_jobs():
     cluster.reboot("a")
     cluster.run(500)
     assert cluster.created == ["a"]
-    assert cluster.status.waiting == f"pausing between nodes until {rfc3339(START + 600)}"
+    assert cluster.status.waiting == f"pausing between nodes until {rfc3339(START + 600)} at the earliest"
     cluster.run(200)
     assert cluster.created == ["a", "b"]
 
