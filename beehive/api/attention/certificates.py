@@ -25,7 +25,10 @@ _REMEDIES: dict[str, str] = {
         f"{_BY_POLICY}; or, on one host after another, {RENEW_BY_HAND}",
     ),
     Renewal.KUBELET: "see in the kubelet's log why it does not rotate, and approve its pending requests",
-    Renewal.EDGECORE: "see in EdgeCore's log why it does not rotate, and check edgeHub.rotateCertificates",
+    Renewal.EDGECORE: (
+        "run systemctl restart edgecore on the host; if that renews nothing, read EdgeCore's log, and check that "
+        "modules.edgeHub.rotateCertificates is true"
+    ),
     Renewal.AGENT: "run beehive edge doctor where the agent does not renew",
     Renewal.EXTERNAL: "have your external CA issue new certificates, and then reboot one server after another",
     Renewal.AUTHORITY: "rotate the cluster's CA by hand",
@@ -51,7 +54,6 @@ def judge(nodes: Iterable[Node], now: float) -> Iterator[Problem]:
     name, first = groups[order[0]][0]
     has_expired = 0 < first.ends <= now
     everything = [member for members in groups.values() for member in members]
-    warned_at = min((each.warns_at for _, each in everything if each.ends), default=0.0)
     yield Problem(
         kind=FLEET,
         name="fleet",
@@ -59,12 +61,17 @@ def judge(nodes: Iterable[Node], now: float) -> Iterator[Problem]:
         label="Certificates",
         topic=Topic.CERTIFICATES,
         summary="have expired" if has_expired else "expire soon" if first.ends else "cannot be read",
-        since=first.ends if has_expired else warned_at,
+        since=first.ends if has_expired else 0.0,  # The warning's age would be taken for the time that is left.
         cause=one_line("; ".join(_describe(group, groups[group], now) for group in order)),
         remedy="; ".join(dict.fromkeys(_REMEDIES[group] for group in order if group in _REMEDIES)),
         command=f"beehive node describe {name}",
         occurrence=",".join(sorted({_describe_state(each, now) for _, each in everything})),
     ).with_hosts({name for name, _ in everything})
+
+
+def remedy_for(certificate: Certificate) -> str:
+    """Say what renews a certificate of a host that is switched on."""
+    return _REMEDIES[_TRIED if certificate.is_tried else certificate.renewal]
 
 
 def _describe_state(certificate: Certificate, now: float) -> str:

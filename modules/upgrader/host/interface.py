@@ -6,7 +6,9 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.health.agent_probe import agent_link
 from modules.upgrader.host.health.preflight import check_target
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start
+from modules.upgrader.host.kubernetes.certificates import find_certificates
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.lock import UNINSTALL, Busy, Holder, current_holder, take_lock
 from modules.upgrader.host.names import checked_name
@@ -28,6 +30,7 @@ __all__ = [
     "Busy",
     "Files",
     "Holder",
+    "Host",
     "Layout",
     "Service",
     "agent_link",
@@ -36,6 +39,7 @@ __all__ = [
     "current_holder",
     "digest_of_tree",
     "edgecore_start",
+    "find_certificates",
     "guard_unit",
     "guess_arguments",
     "is_agent_tree",

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from beehive.api.attention.certificates import remedy_for
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.files import read_bytes
 from beehive.text import some
@@ -36,9 +37,11 @@ from modules.upgrader.agent.interface import (
     verified_containers,
 )
 from modules.upgrader.host.interface import (
+    Host,
     agent_link,
     check_target,
     edgecore_start,
+    find_certificates,
     guard_unit,
     restorable,
     shared_paths_of,
@@ -75,6 +78,7 @@ class HostDoctor:
             "selinux": lambda check: labels_and_denials(self._hosts.layout.root, time.time(), _output, check),
             "disk": self._disk,
             "targets": self._targets,
+            "certificates": self._certificates,
             "backups": self._backups,
             "probes": self._probes,
             "pods": self._pods,
@@ -232,6 +236,10 @@ class HostDoctor:
             else:
                 yield check.ok(f"{name} {current.version} runs")
 
+    def _certificates(self, check: Check) -> Iterator[Finding]:
+        for name, host in self._hosts.installed().items():
+            yield from examine_certificates(name, host, check)
+
     def _backups(self, check: Check) -> Iterator[Finding]:
         for name, host in self._hosts.installed().items():
             for path, reason in shared_paths_of(host):
@@ -323,6 +331,21 @@ class HostDoctor:
         yield (
             check.warning("EdgeCore's task manager is on", fix) if is_on else check.ok("EdgeCore's task manager is off")
         )
+
+
+def examine_certificates(name: str, host: Host, check: Check) -> Iterator[Finding]:
+    """Judge a target's certificates as the cloud does."""
+    now = time.time()
+    for each in find_certificates(host, host.status().pid, may_write=False):
+        subject = f"{name}: {each.file}"
+        if not each.ends:
+            yield check.warning(f"{subject} cannot be read", remedy_for(each))
+        elif each.ends <= now:
+            yield check.error(f"{subject} expired {until(each.ends, now)}", remedy_for(each))
+        elif each.warns_at <= now:
+            yield check.warning(f"{subject} ends {until(each.ends, now)}", remedy_for(each))
+        else:
+            yield check.ok(f"{subject} ends {until(each.ends, now)}")
 
 
 def _output(*command: str) -> str:

@@ -199,7 +199,7 @@ async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
                 findings.append(check.error(f"{title} expired {until(end, cluster.now)}", fix))
             elif end < cluster.now + _SOON:
                 findings.append(check.warning(f"{title} expires {until(end, cluster.now)}", fix))
-    return check.or_ok(findings, "no certificate expires within 30 days")
+    return check.or_ok(findings, "none of Beehive's own certificates expires within 30 days")
 
 
 def _of_nodes(cluster: Cluster, check: Check, nodes: Iterator[Node]) -> Iterator[Finding]:

@@ -91,13 +91,14 @@ def _fact_rows(summary: NodeSummary, inventory: Inventory | None, now: float) ->
     if summary.kernel:
         rows.append(["Kernel:", summary.kernel])
     rows += [["Warning:", one_line(ownership_warning(target.name, target.package))] for target in _packaged(inventory)]
-    ends = f"{summary.certificate_ends} ({_expiry(summary, now)})" if summary.certificate_ends else _NONE
-    rows.append(["Certificate ends:", ends])
+    if summary.certificate_ends:
+        rows.append(["Certificate:", f"the agent's ends {summary.certificate_ends} ({_expiry(summary, now)})"])
     if inventory:
+        for target in inventory.targets:
+            for each in target.certificates:
+                state = f"ends {rfc3339(each.ends)} ({until(each.ends, now)})" if each.ends else "cannot be read"
+                rows.append(["Certificate:", one_line(f"{target.name}'s {each.file} {state}")])
         rows += [["Trusted CA:", one_line(digest)] for digest in inventory.trusted_cas]
-        for each in inventory.certificates:
-            state = f"ends {rfc3339(each.ends)} ({until(each.ends, now)})" if each.ends else "cannot be read"
-            rows.append(["Certificate:", f"{one_line(each.file)} {state}"])
     return rows
 
 

@@ -47,8 +47,11 @@ _OF_SERVER = (
 _SERVER_CAS = ("server-ca", "client-ca", "request-header-ca", "etcd/server-ca", "etcd/peer-ca")
 
 
-def find_certificates(host: Host, pid: int) -> tuple[Certificate, ...]:
-    """Return the target's most urgent certificate for each kind of renewal. `pid` is its service's process, or 0."""
+def find_certificates(host: Host, pid: int, *, may_write: bool = True) -> tuple[Certificate, ...]:
+    """Return the target's most urgent certificate for each kind of renewal. `pid` is its service's process, or 0.
+
+    With `may_write`, the dates of a control plane's certificates are noted for the time after they have been replaced.
+    """
     layout = host.layout
     preset = presets.preset_of(host.config.target)
     certificates: Iterable[Certificate] = ()
@@ -56,7 +59,8 @@ def find_certificates(host: Host, pid: int) -> tuple[Certificate, ...]:
         path = _settings_of(layout.config).edgecore_certificate
         certificates = _read([layout.below(path)] if path else (), Renewal.EDGECORE)
     elif preset in presets.KUBELETS:
-        certificates = (*_of_kubelet(layout, host.command_line(Status(pid=pid))), *_of_control_plane(host))
+        of_kubelet = _of_kubelet(layout, host.command_line(Status(pid=pid)))
+        certificates = (*of_kubelet, *_of_control_plane(host, may_write=may_write))
     elif preset in presets.PRESETS and presets.PRESETS[preset].data_dir and layout.data_dir:
         # A server that does not run may have become an agent. If it has not, its next start renews its files.
         certificates = _of_rancher(layout.data_dir, is_server=bool(presets.PRESETS[preset].server_port and pid))
@@ -125,7 +129,7 @@ def control_plane_files(layout: Layout) -> dict[Path, Path]:
     return files | {layout.below(f"{kubeadm.ETC}/{name}"): pki / "ca.crt" for name in _KUBECONFIGS}
 
 
-def _of_control_plane(host: Host) -> list[Certificate]:
+def _of_control_plane(host: Host, *, may_write: bool) -> list[Certificate]:
     layout = host.layout
     if not (kubeadm.is_managed(layout) and kubeadm.is_control_plane(layout)):
         return []
@@ -135,10 +139,12 @@ def _of_control_plane(host: Host) -> list[Certificate]:
     for path, ca in files.items():
         renewal = Renewal.KUBEADM if has_own_ca and ca.with_suffix(".key").exists() else Renewal.EXTERNAL
         certificates += _read([path], renewal, issuers=[ca], layout=layout)
-    return _with_loaded(host, certificates, files)
+    return _with_loaded(host, certificates, files, may_write=may_write)
 
 
-def _with_loaded(host: Host, on_disk: list[Certificate], files: Iterable[Path]) -> list[Certificate]:
+def _with_loaded(
+    host: Host, on_disk: list[Certificate], files: Iterable[Path], *, may_write: bool
+) -> list[Certificate]:
     """Add the certificates that have been replaced on the disk, while a component that has loaded them still runs.
 
     They cannot be read from the scheduler or the controller manager, so their dates are kept in a file.
@@ -151,9 +157,10 @@ def _with_loaded(host: Host, on_disk: list[Certificate], files: Iterable[Path]) 
     outdated = {user.file.name for user in find_users(host, files) if user.is_outdated}
     if loaded := [each for each in noted if each.file in outdated and each not in leaves]:
         return [*on_disk, *loaded]
-    with contextlib.suppress(OSError):
-        host.files.directory(note.parent)
-        host.files.replace(note, msgspec.json.encode(leaves))
+    if may_write:
+        with contextlib.suppress(OSError):
+            host.files.directory(note.parent)
+            host.files.replace(note, msgspec.json.encode(leaves))
     return on_disk
 
 

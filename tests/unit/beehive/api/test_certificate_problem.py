@@ -45,6 +45,14 @@ def test_one_problem_has_the_hosts_the_first_date_and_each_remedy():
         assert advice in problem.remedy
 
 
+def test_edgecores_warning_names_the_command_that_renews_and_has_no_age_beside_its_date():
+    (problem,) = problems(with_certificates(host(), certificate("edgecore", 10)))
+
+    assert "systemctl restart edgecore" in problem.remedy
+    assert "modules.edgeHub.rotateCertificates" in problem.remedy
+    assert not problem.since
+
+
 @pytest.mark.parametrize(("days", "count"), [(7, 0), (365, 1), (1826, 1)])
 def test_agents_certificate_needs_a_person_a_day_before_its_end_unless_it_is_short(days, count):
     dates = {"certificate_ends": rfc3339(START + DAY), "certificate_begins": int(START + DAY - days * DAY)}

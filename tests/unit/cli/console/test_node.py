@@ -58,7 +58,7 @@ def test_describe_adds_history_and_certificate_and_prints_no_control_characters(
     lines = render.described(node, summary(node, JOBS), JOBS["a"], START, None)
     assert all(line.isprintable() for line in lines)
     words = [" ".join(line.split()) for line in lines]
-    assert f"Certificate ends: {rfc3339(START + 30 * 86400)} (in 30d)" in words
+    assert f"Certificate: the agent's ends {rfc3339(START + 30 * 86400)} (in 30d)" in words
     assert "edgecore (default) v1.22.0 v1.20.0->v1.21.0, v1.21.0->v1.22.0" in words
     assert "beehive v0.2.0 v0.1.0->v0.2.0" in words
     assert "bad edgecore v1.23.0 Failure 0s rolled back: it crashed" in words
@@ -69,9 +69,8 @@ def test_describe_shows_the_targets_certificates():
 
     lines = render.described(node, summary(node, {}), [], START, None)
 
-    assert f"Certificate: admin.conf ends {rfc3339(START + 20 * 86400)} (in 20d)" in map(
-        " ".join, map(str.split, lines)
-    )
+    words = [" ".join(line.split()) for line in lines]
+    assert f"Certificate: edgecore's admin.conf ends {rfc3339(START + 20 * 86400)} (in 20d)" in words
 
 
 def test_retiring_a_ca_names_the_hosts_that_lack_the_new_one():
