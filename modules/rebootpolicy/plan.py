@@ -94,7 +94,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     awaited = find_awaited(status, usage)
     refusal = _find_refusal(policy, newest_job, observed.now)
     if phase == api.REBOOTING and (obstacle := awaited or _describe_rejection(refusal or observed.rejection, open_job)):
-        waits = [obstacle]
+        waits = [obstacle, *(wait for wait in waits if wait.code == WaitCode.IN_PROGRESS)]
     status = _with_phase(policy, status, phase, [*waits, *_list_left_alone(by_obstacle, waits)], observed.now)
 
     # A stopped policy keeps its jobs, because they show why it has stopped. So does one whose job is invalid.

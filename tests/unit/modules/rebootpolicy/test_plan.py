@@ -16,6 +16,7 @@ from beehive.api.node import NodeCondition
 from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.api.rollout_records import INSTALLATION
+from beehive.api.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.job import actions, explain
@@ -363,6 +364,23 @@ def test_job_that_a_person_has_aborted_stops_the_policy_until_it_is_resumed():
     assert (cluster.status.phase, cluster.created) == ("Stopped", ["a"])
     cluster.resume()
     assert (cluster.status.phase, cluster.created) == ("Rebooting", ["a", "a"])
+
+
+def test_host_that_reboots_stays_in_the_status_while_an_earlier_one_is_awaited():
+    cluster = PolicySimulation(pending="a", pauseSeconds=600)
+    cluster.reboot("a")
+    cluster.set_host("b")
+    cluster.run(700)
+    cluster.report("b", "InProgress")
+    waits = (wait_of("InProgress", "rebooting", ["b"]),)
+    status = replace(cluster.job.status, waits=waits, waiting=line_of(waits))
+    cluster.jobs[cluster.job.metadata.name] = replace(cluster.job, status=status)
+    cluster.set_host("a", is_pending=False, is_up=False)
+    cluster.run()
+    assert [(wait.code, wait.nodes) for wait in cluster.status.waits[:2]] == [
+        ("Observing", ("a",)),
+        ("InProgress", ("b",)),
+    ]
 
 
 def test_pause_also_holds_between_jobs():
