@@ -13,6 +13,7 @@ from beehive.api.etcd import TWO_VOTERS, Turn
 from beehive.api.inventory import HEALTHY, inventory_of
 from beehive.api.kinds import reference
 from beehive.api.node import Node, is_edge
+from beehive.api.selection import matched
 from beehive.api.waits import WaitCode, WaitStatus, waits_of
 from beehive.text import as_sentence, some
 from beehive_cli.console import etcd, fleet
@@ -71,6 +72,8 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """The Nodes that are Ready although their agent has lost its connection."""
     recovered: list[str]
     """The Nodes with a target that has failed since its last change, and is healthy now."""
+    unselected: dict[str, list[str]]
+    """By target that has rollouts, the Nodes with that target which none of them selects."""
     unmanaged: int
     """The number of Nodes that are not edge nodes and have never had an agent. `versions` leaves them out."""
     etcd: EtcdSummary
@@ -97,6 +100,7 @@ def summarize(
         versions={target: dict(rows) for target, rows in fleet.count_versions(managed).items()},
         unconnected=sorted(name for name in states["offline"] - states["notReady"] if _has_agent(objects.nodes[name])),
         recovered=sorted(node.summary.name for node in nodes if _has_recovered(node.summary)),
+        unselected=_find_unselected(objects, [node.summary for node in managed]),
         unmanaged=len(nodes) - len(managed),
         etcd=_summarize_etcd(records.report, records.turn, now),
     )
@@ -123,6 +127,21 @@ def _has_agent(node: Node) -> bool:
 
 def _has_recovered(node: NodeSummary) -> bool:
     return any(health.failure and health.state == HEALTHY for health in node.health.values())
+
+
+def _find_unselected(objects: Objects, nodes: Sequence[NodeSummary]) -> dict[str, list[str]]:
+    """Find the hosts that get no release, as a spare does until its new Node has the labels of the old one."""
+    selections: dict[str | None, set[str]] = {}
+    for rollout in objects.rollouts:
+        names = selections.setdefault(rollout.spec.template.target, set())
+        names.update(matched(rollout.spec.job_spec(), objects.nodes))
+    unselected: dict[str, list[str]] = {}
+    for node in nodes:
+        with_rollout = {target or node.default_target for target in selections}
+        selected = {target or node.default_target for target, names in selections.items() if node.name in names}
+        for name in (with_rollout - selected) & node.targets.keys():
+            unselected.setdefault(name, []).append(node.name)
+    return {target: sorted(names) for target, names in sorted(unselected.items())}
 
 
 def _list_work(objects: Objects) -> Iterator[Work]:
@@ -178,6 +197,7 @@ def format_status(status: FleetStatus, now: float, screen: int | None, *, shows_
     if names := status.recovered:
         advice = f"Next: beehive node describe {names[0]}"
         lines.append(f"  A service has failed since its last change, and runs again: {some(names)}. {advice}")
+    lines += [f"  No rollout of {target} selects {some(names)}." for target, names in status.unselected.items()]
     rows = [
         [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]
         for target, counts in status.versions.items()
@@ -209,7 +229,8 @@ def _work_lines(work: Sequence[Work], now: float, limit: int | None) -> Iterator
         if item.phase == noderollout.AWAITING_APPROVAL:  # What needs a person has said the rest.
             continue
         obstacles = [wait for wait in item.waits if wait.code != WaitCode.IN_PROGRESS]
-        yield from (f"    {line}" for line in describe_waits((obstacles or item.waits)[:2], now))
+        running = [wait for wait in item.waits if wait.code == WaitCode.IN_PROGRESS]
+        yield from (f"    {line}" for line in describe_waits((*running[:2], *obstacles[:2]), now))
     yield from _count_rest(work, limit)
 
 

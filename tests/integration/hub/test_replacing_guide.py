@@ -66,7 +66,8 @@ def test_box_is_replaced_used_again_and_retired(fleet):
     fleet.hosts.append(spare)
     spare.install(program(OLD, 7), 7)
 
-    type_in(fleet, delete, spare)
+    fleet.server.kubectl("label", "node", NODE, "region=north")
+    assert "region=north" in type_in(fleet, delete, spare)
     metadata = {"name": NODE, "labels": {"node-role.kubernetes.io/edge": ""}}
     status = {"conditions": [{"type": "Ready", "status": "True"}]}
     fleet.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
@@ -74,6 +75,7 @@ def test_box_is_replaced_used_again_and_retired(fleet):
     fleet.start_agent(spare, COMMAND)
     wait_until(lambda: re.search(r"Connected: +yes", type_in(fleet, check, spare)), "The spare's connection", 60)
     assert recorded_identity(fleet)
+    assert "region=north" in fleet.server.kubectl("get", "node", NODE, "--show-labels")
     assert "Revoked" not in type_in(fleet, check, spare)
 
     # The spare is off, another cloud process leads, and the old box is switched on at a repair desk.

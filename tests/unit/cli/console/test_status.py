@@ -134,6 +134,40 @@ def test_ready_node_without_a_connection_points_to_the_doctor():
     assert "  Ready, but the agent is not connected: cut-off. Next: beehive doctor" in lines
 
 
+def test_nodes_in_progress_are_shown_beside_those_that_wait():
+    waits = (
+        wait_of("OtherJob", "in progress for job monthly-2", ["c"]),
+        wait_of("InProgress", "upgrading", ["a", "b"]),
+    )
+    objects = objects_of(rollout(waits=waits, waiting=line_of(waits)))
+
+    text = "\n".join(format_status(summarize(objects, CloudRecords(), START), START, None))
+
+    assert "a, b: Upgrading." in text
+    assert "c: In progress for job monthly-2." in text
+
+
+@pytest.mark.parametrize(
+    ("regions", "target", "unselected"),
+    [
+        (["north"], None, {"app": ["spare"]}),
+        (["north"], "app", {"app": ["spare"]}),
+        (["north"], "other", {}),
+        (["north", None], None, {}),
+        ([], None, {}),
+    ],
+)
+def test_host_is_named_if_its_target_has_rollouts_and_none_selects_it(regions, target, unselected):
+    selectors = [{"matchLabels": {"region": region}} if region else {} for region in regions]
+    rollouts = [completed(spec={"selector": each, "template": {"target": target}}) for each in selectors]
+    hosts = [host("a", labels={"region": "north"}), host("spare"), a_node("cloud-1", edge=False)]
+
+    status = summarize(objects_of(*rollouts, hosts=hosts), CloudRecords(), START)
+
+    assert status.unselected == unselected
+    assert ("  No rollout of app selects spare." in format_status(status, START, None)) == bool(unselected)
+
+
 def test_approval_is_asked_for_once():
     wait = wait_of("AwaitingApproval", "done", remedy="approve it", command="beehive rollout approve north all")
     objects = objects_of(rollout(phase="AwaitingApproval", waits=(wait,), waiting=line_of([wait])))
