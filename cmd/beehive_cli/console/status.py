@@ -72,6 +72,8 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """The Nodes that are Ready although their agent has lost its connection."""
     recovered: list[str]
     """The Nodes with a target that has failed since its last change, and is healthy now."""
+    interrupted: list[str]
+    """The Nodes with a target that has had a series of exits, boots or other interruptions since its upgrade."""
     unselected: dict[str, list[str]]
     """By target that has rollouts, the Nodes with that target which none of them selects."""
     unmanaged: int
@@ -100,6 +102,7 @@ def summarize(
         versions={target: dict(rows) for target, rows in fleet.count_versions(managed).items()},
         unconnected=sorted(name for name in states["offline"] - states["notReady"] if _has_agent(objects.nodes[name])),
         recovered=sorted(node.summary.name for node in nodes if _has_recovered(node.summary)),
+        interrupted=sorted(node.summary.name for node in nodes if _has_series(node.summary)),
         unselected=_find_unselected(objects, [node.summary for node in managed]),
         unmanaged=len(nodes) - len(managed),
         etcd=_summarize_etcd(records.report, records.turn, now),
@@ -127,6 +130,10 @@ def _has_agent(node: Node) -> bool:
 
 def _has_recovered(node: NodeSummary) -> bool:
     return any(health.failure and health.state == HEALTHY for health in node.health.values())
+
+
+def _has_series(node: NodeSummary) -> bool:
+    return any(health.repeating and not health.failure for health in node.health.values())
 
 
 def _find_unselected(objects: Objects, nodes: Sequence[NodeSummary]) -> dict[str, list[str]]:
@@ -194,9 +201,12 @@ def format_status(status: FleetStatus, now: float, screen: int | None, *, shows_
     lines = [*_attention_lines(status, now, limit), "", *_work_lines(status.work, now, limit), "", _node_line(status)]
     if status.unconnected:
         lines.append(f"  Ready, but the agent is not connected: {some(status.unconnected)}. Next: beehive doctor")
-    if names := status.recovered:
-        advice = f"Next: beehive node describe {names[0]}"
-        lines.append(f"  A service has failed since its last change, and runs again: {some(names)}. {advice}")
+    for names, state in (
+        (status.recovered, "has failed since its last change, and runs again"),
+        (status.interrupted, "is interrupted again and again since its upgrade"),
+    ):
+        if names:
+            lines.append(f"  A service {state}: {some(names)}. Next: beehive node describe {names[0]}")
     lines += [f"  No rollout of {target} selects {some(names)}." for target, names in status.unselected.items()]
     rows = [
         [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]

@@ -129,7 +129,8 @@ def _health_text(health: HealthSummary) -> str:
     earlier = (
         f"; a failure since its last change: {health.failure}" if health.failure not in ("", health.reason) else ""
     )
-    return ": ".join(filter(None, (health.state, health.reason))) + earlier
+    series = f"; it has had one {health.repeating} after another since its upgrade" if health.repeating else ""
+    return ": ".join(filter(None, (health.state, health.reason))) + earlier + series
 
 
 def _packaged(inventory: Inventory | None) -> list[TargetInfo]:

@@ -46,6 +46,7 @@ class HealthSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False)
     state: str
     reason: str
     failure: str
+    repeating: str = ""
 
 
 class RevocationSummary(Struct, frozen=True, omit_defaults=True):
@@ -151,7 +152,10 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
 def _health_by_target(node: Node, inventory: Inventory) -> dict[str, HealthSummary]:
     return {
         one_line(target.name): HealthSummary(
-            state=health.state, reason=one_line(health.reason), failure=one_line(health.failure)
+            state=health.state,
+            reason=one_line(health.reason),
+            failure=one_line(health.failure),
+            repeating=one_line(health.repeating),
         )
         for target in inventory.targets
         if target.health and (health := health_of(node, target.name))

@@ -14,6 +14,8 @@ from beehive.api.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from beehive_cli.console import etcd
 from beehive_cli.console.cluster_state import CloudRecords, read_records
+from beehive_cli.console.node import render
+from beehive_cli.console.node.summary import summary
 from beehive_cli.console.status import format_status, summarize
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.etcd import etcd_view
@@ -198,6 +200,16 @@ def test_service_that_has_crashed_stays_visible_while_it_runs_again():
     lines = format_status(summarize(objects_of(hosts=hosts), CloudRecords(), START), START, None)
 
     assert "  A service has failed since its last change, and runs again: b. Next: beehive node describe b" in lines
+
+
+def test_series_of_interruptions_is_shown_before_it_needs_a_person():
+    node = host("b", replace(UP, repeating="exit"))
+
+    lines = format_status(summarize(objects_of(hosts=[host("a"), node]), CloudRecords(), START), START, None)
+    described = render.described(node, summary(node, {}), [], START, None)
+
+    assert "  A service is interrupted again and again since its upgrade: b. Next: beehive node describe b" in lines
+    assert any("one exit after another since its upgrade" in line for line in described)
 
 
 def test_hosts_with_one_problem_are_one_item_that_says_how_to_list_them():
