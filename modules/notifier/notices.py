@@ -222,7 +222,8 @@ def _about_undo(rollout: NodeRollout, title: str, describe: str) -> Iterator[Not
         cause = f"All hosts have gone back, except for {missed}." if missed else "All hosts have gone back."
         cause += describe_warnings(status)
         type_ = WARNING if status.warnings else INFO if missed else SUCCESS
-        yield Notice(f"{uid}/undone", revision, f"{title} was undone", cause, describe, type_, at)
+        outcome = "was undone in part" if missed else "was undone"
+        yield Notice(f"{uid}/undone", revision, f"{title} {outcome}", cause, describe, type_, at)
 
 
 def _describe_broken(broken: Sequence[str], own: Collection[str]) -> str:

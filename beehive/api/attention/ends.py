@@ -7,7 +7,7 @@ from beehive.api.attention import certificates, jobs, results, skipped, undo
 from beehive.api.attention.model import ABOUT_NO_REVISION, ETCD, FLEET, Objects, Problem, Topic, Work, revision_of
 from beehive.api.inventory import Inventory, inventory_of
 from beehive.api.node import Node, hold_of
-from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout import ROLLING_BACK, NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 
 
@@ -60,8 +60,15 @@ def end_of_work(uid: str, topic: str, revision: str, objects: Objects, problems:
     return _end_of_open_work(work, topic, revision, problems)
 
 
+def _is_left_to_rollback(rollout: NodeRollout, topic: str) -> bool:
+    """A rollback has solved nothing before it has ended, and the end of an undo has its own message."""
+    if topic in (Topic.FAILED, Topic.HOSTS_UNSTEADY) and undo.is_requested(rollout):
+        return True
+    return rollout.status.phase == ROLLING_BACK and topic != Topic.HOSTS_BEHIND  # That one lasts through a rollback.
+
+
 def _end_of_open_work(work: Work, topic: str, revision: str, problems: Sequence[Problem]) -> End:
-    if topic == Topic.FAILED and isinstance(work, NodeRollout) and undo.is_requested(work):
+    if isinstance(work, NodeRollout) and _is_left_to_rollback(work, topic):
         return End.REPLACED
     if work.spec.suspend:
         return End.SUSPENDED

@@ -54,7 +54,8 @@ def judge(rollout: NodeRollout, objects: Objects) -> Problem | None:
     """Report the hosts that the undo has missed. The undo itself is what a person has asked for."""
     if rollout.status.phase == api.ROLLING_BACK:  # A missed host may be returning.
         reported = find_reported(rollout, Topic.HOSTS_BEHIND)
-        return replace(reported, summary=_MISSED) if reported else None
+        cause = "hosts that it has missed are going back now, so wait for the result"
+        return replace(reported, summary=_MISSED, cause=cause, remedy="") if reported else None
     missed = [wait for wait in list_missed(rollout) if not _are_held(wait, objects)]
     if not missed:
         return None

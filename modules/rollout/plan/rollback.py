@@ -29,7 +29,7 @@ from modules.rollout.plan.next_job import continue_jobs
 from modules.rollout.plan.observe import JobEntry
 
 _MAX_OBSTACLES = 10
-_OFFLINE = "offline, and will be rolled back when they return"
+_OFFLINE = "offline, and will be rolled back on its return"
 
 
 def advance(snapshot: Snapshot, failure: Failure) -> Step:

@@ -251,7 +251,8 @@ def advice(rollout: NodeRollout) -> str:
     name = rollout.metadata.name
     status = rollout.status
     if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
-        return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
+        command = undo_command(rollout, status.failure)
+        return f"An offline node goes back by itself when it returns. For any other, fix the cause and run: {command}"
     retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
     if status.phase == api.FAILED and rollout.spec.template.target != KUBERNETES_TARGET:
         return f"Upgraded nodes keep the release until you run `beehive rollout undo {name}`. {retry_advice}"

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.agents import decode_strays
 from beehive.api.attention import find_problems
+from beehive.api.meta import Condition
 from beehive.api.node import HISTORY
 from beehive.api.noderollout import UID_LABEL, Failure
 from beehive.api.nodeupgradejob import JobStatus
@@ -260,6 +261,32 @@ def test_aborted_job_has_not_failed(tmp_path):
     assert told(tmp_path, {"jobs": [ended("Failure", "CheckFailed", abort=True)], "nodes": [host()]}) == [{}]
 
 
+def test_undo_resolves_nothing_at_its_beginning_and_speaks_for_its_unsteady_hosts(tmp_path):
+    failure = Failure(stage="all", reason="Undone", message="an undo was requested", roll_back=True, undone=True)
+    hosts = [host("a", replace(UP, harm="exit", harm_repeats=True), version=NEW, record={"result": "Succeeded"})]
+    undoing = completed(phase="RollingBack", failure=failure)
+
+    warned, begun = told(tmp_path, {"rollout": completed(), "nodes": hosts}, {"rollout": undoing})
+
+    assert f"{NEW} has made hosts unsteady" in warned
+    assert list(begun) == [f"{NEW} is being undone"]
+    assert topics(0, undoing, hosts=hosts) == []
+    assert topics(0, completed(phase="RolledBack", failure=failure), hosts=hosts) == ["a Unsteady"]
+
+
+def test_missed_host_is_no_longer_called_offline_while_it_goes_back():
+    failure = Failure(stage="all", reason="Undone", message="an undo was requested", roll_back=True, undone=True)
+    reported = Condition(
+        type="NeedsAttention", status="True", reason="HostsBehind", message="a: offline", last_transition_time=THEN
+    )
+
+    (problem,) = find_problems(
+        objects_of(completed(phase="RollingBack", failure=failure, conditions=(reported,))), START
+    )
+
+    assert "offline" not in problem.cause
+
+
 def test_undo_that_misses_a_host_has_one_beginning_and_one_end(tmp_path):
     failure = Failure(stage="all", reason="Undone", message="an undo was requested", roll_back=True, undone=True)
     waits = (wait_of("NodesNotReturned", "offline", ["a"]),)
@@ -275,7 +302,7 @@ def test_undo_that_misses_a_host_has_one_beginning_and_one_end(tmp_path):
 
     assert [title.replace(f"{NEW} ", "") for titles in messages for title in titles if "begun" not in title] == [
         "is being undone",
-        "was undone",
+        "was undone in part",
         "was not undone on all hosts",
         "Resolved: was not undone on all hosts",
     ]

@@ -358,7 +358,7 @@ def test_undo_rolls_an_offline_node_back_when_it_returns():
     sim.annotate(actions.undo(sim.rollout))
     sim.run()
     assert (sim.status.phase, sim.versions()) == ("Failed", {OLD: 2, NEW: 1})
-    assert "edge-01: offline, and will be rolled back when they return" in sim.status.waiting
+    assert "edge-01: offline, and will be rolled back on its return" in sim.status.waiting
     sim.online.add("edge-01")
     sim.run()
     assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 3})
