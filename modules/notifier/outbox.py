@@ -105,7 +105,8 @@ class Outbox:
             if key in self._busy or asyncio.get_running_loop().time() < retry.due_at:
                 continue
             ends = receiver.settle_ends(find_ends(receiver.list_problems()), now) if find_ends else ()
-            if owed := [*ends, *map(receiver.with_new_hosts, filter(receiver.lacks, due))]:
+            lacking = (notice for notice in due if receiver.lacks(notice, now))
+            if owed := [*ends, *map(receiver.with_new_hosts, lacking)]:
                 self._busy.add(key)
                 group.start_soon(self._serve, number, url, owed)
 

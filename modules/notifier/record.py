@@ -13,6 +13,8 @@ from modules.notifier.notices import HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notic
 CONFIG_MAP = agents.CONFIG_MAP
 _FIRST_NEWS_SECONDS = 3600.0
 """A receiver without a record gets the news of this time, so that a lost record loses no message."""
+_RECOVERY_SECONDS = 60.0
+"""When hosts begin to recover, the others get this long before a message names those that remain."""
 _CALM_SECONDS = 3600.0
 """A problem that returns within this time is flapping, and is resolved only once it has stayed away for as long."""
 
@@ -33,9 +35,12 @@ class Sent(Struct, omit_defaults=True):
     flaps: bool = False
     host_count: int = 0
     """How many hosts had the problem, of which `hosts` may list only some."""
+    shrunk: int = 0
+    """Since when fewer hosts than that have the problem, or 0."""
 
     def refresh(self, notice: Notice, now: float) -> None:
         self.revision = notice.revision
+        self.shrunk = (self.shrunk or int(now)) if notice.host_count < self.host_count else 0
         if self.host_count > MAX_HOSTS >= notice.host_count:  # The rest of a large number have been told as a count.
             self.hosts = dict.fromkeys(notice.hosts, self.seen)
             self.host_count = notice.host_count
@@ -69,11 +74,11 @@ class Receiver(Struct, omit_defaults=True, rename="camel"):
             if now > sent.seen + NEWS_SECONDS:
                 del self.sent[subject]
 
-    def lacks(self, notice: Notice) -> bool:
+    def lacks(self, notice: Notice, now: float) -> bool:
         """Return whether the message is news to this receiver."""
         sent = self.sent.get(notice.subject)
         if sent and sent.problem and notice.subject.startswith(HOSTS_SUBJECT):
-            return sent.has_spread(notice)
+            return sent.has_spread(notice) and now >= sent.shrunk + _RECOVERY_SECONDS
         is_old = notice.happened_at is not None and notice.happened_at < self.added - _FIRST_NEWS_SECONDS
         if sent is None or sent.occurrence != notice.occurrence:
             return not is_old

@@ -34,15 +34,19 @@ def judge(node: Node, now: float) -> Iterator[Problem]:
         if now >= stated_at + PATIENCE:
             problem = problem_of(node, Topic.AGENT_REFUSED, stated_at, connection.message)
             yield replace(problem, remedy=f"run beehive edge doctor on that host; {hold}")
-    elif connection.reason == ConnectionReason.AWAY or _is_overdue_on_ready_node(node, now):
+    elif is_away_from_ready_node(node, now):
         cause = "the agent is away for longer than usual although its Node has been Ready, so no job can change it"
         problem = problem_of(node, Topic.AGENT_AWAY, absence.moved_at(node), cause)
         remedy = f"run beehive edge doctor on that host; {hold}"
         yield replace(problem, remedy=remedy, quiet_seconds=_RECONNECT_SECONDS)
 
 
-def _is_overdue_on_ready_node(node: Node, now: float) -> bool:
-    """After a boot, the Node may be Ready before the agent has connected."""
+def is_away_from_ready_node(node: Node, now: float) -> bool:
+    """Return whether the agent is overdue although its host was seen to work. That lasts until the agent connects."""
+    connection = connection_of(node)
+    if connection and connection.reason == ConnectionReason.AWAY:
+        return True
+    # After a boot, the Node may be Ready before the agent has connected.
     return is_ready(node) and absence.is_overdue(node, now) and now >= parse_time(ready_changed_at(node)) + PATIENCE
 
 
@@ -67,6 +71,21 @@ def judge_leader(objects: Objects, now: float) -> Iterator[Problem]:
     if objects.led_at is not None and now >= objects.led_at + PATIENCE:
         cause = "no replica renews its Lease, so no work advances, and what the Nodes say of their hosts is old"
         yield _of_fleet("The cloud side", Topic.NO_LEADER, "is not running", objects.led_at, cause)
+
+
+def with_common_cause(problems: Sequence[Problem], objects: Objects) -> list[Problem]:
+    """Point the problems of agents to the hub if there are several agents, and none is connected."""
+    if not any(problem.topic == Topic.AGENT_AWAY for problem in problems):
+        return list(problems)
+    nodes = [node for node in objects.nodes.values() if connection_of(node)]
+    if len(nodes) < 2 or not all(map(absence.is_away, nodes)):
+        return list(problems)
+    cause = f"its Node has been Ready, but none of the {len(nodes):,} agents is connected, so no job can change a host"
+    remedy = f"look for the cause at the hub or in a firewall, with {_DOCTOR}"
+    return [
+        replace(problem, cause=cause, remedy=remedy, command=_DOCTOR) if problem.topic == Topic.AGENT_AWAY else problem
+        for problem in problems
+    ]
 
 
 def judge_fleet(objects: Objects, others: Sequence[Problem], now: float) -> Iterator[Problem]:

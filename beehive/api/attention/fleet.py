@@ -42,6 +42,7 @@ def judge(objects: Objects, of_work: Sequence[Problem], now: float) -> list[Prob
             continue  # The rollout reports it or is taking the release off, or the release is not the cause.
         of_outage = (_blame_canary(problem, canary, objects, now) for canary in canaries)
         problems.append(next(filter(None, of_outage), None) or undo.with_advice(problem, objects))
+    problems = agents.with_common_cause(problems, objects)
     problems += agents.judge_fleet(objects, [*of_work, *problems], now)
     return [*problems, *certificates.judge(objects.nodes.values(), now)]
 

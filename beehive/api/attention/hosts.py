@@ -164,6 +164,8 @@ def _judge_absence(node: Node, now: float) -> Iterator[Problem]:
     change = changes[0]
     left_at = absence.moved_at(node)
     has_failed = change.failure is not None
+    if not has_failed and agents.is_away_from_ready_node(node, now):  # The host works, and only its agent is away.
+        return
     is_related = left_at <= change.ended if has_failed else 0 < left_at < change.ended + _AFTERMATH_OF_ABSENCE
     is_failed_reboot = has_failed and change.key is None  # That is no usual absence.
     if is_related and (is_failed_reboot or absence.is_overdue(node, now)):

@@ -117,6 +117,21 @@ def test_agent_that_is_away_from_a_ready_node_is_a_problem_after_its_usual_absen
     assert [topics(after, hosts=hosts) for after in (HOUR, 2 * HOUR)] == [[], ["a AgentAway"]]
 
 
+@pytest.mark.parametrize(("is_ready", "topic"), [(True, "AgentAway"), (False, "Lost")])
+def test_host_that_leaves_after_a_good_change_is_lost_only_if_its_node_is_not_ready(is_ready, topic):
+    node = host(version=NEW, left=MINUTE, ready=is_ready, record={"result": "Succeeded"})
+
+    assert topics(HOUR, hosts=[node, host("b")]) == [f"a {topic}"]
+
+
+@pytest.mark.parametrize(("other", "blames_hub"), [(host("b", left=5 * MINUTE, ready=True), True), (host("b"), False)])
+def test_agents_that_are_all_away_from_ready_nodes_point_to_the_hub(other, blames_hub):
+    (problem,) = find_problems(objects_of(hosts=[host(left=0, ready=True), other]), START + 11 * MINUTE)
+
+    assert problem.topic == "AgentAway"
+    assert ("firewall" in problem.remedy, problem.command == "beehive doctor") == (blames_hub, blames_hub)
+
+
 def test_host_that_has_just_booted_has_time_to_connect():
     hosts = [with_readiness(host(left=-30 * DAY), "True", 0), host("b")]
 

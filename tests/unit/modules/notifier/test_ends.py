@@ -217,6 +217,25 @@ def test_many_hosts_are_one_message_that_is_repeated_when_their_number_doubles(t
     assert [title for titles in messages for title in titles] == [f"{count} hosts are broken" for count in (5, 10, 20)]
 
 
+@pytest.mark.parametrize("recovers", [True, False])
+def test_last_host_of_a_shrinking_problem_is_named_only_if_it_stays(tmp_path, recovers):
+    broken = [host(name, CRASHED, record={"result": "Succeeded"}) for name in "abcd"]
+    well = [host(name) for name in "abcd"]
+    last = [*well[:3], broken[3]]
+    cluster = NotifierHarness(tmp_path)
+    cluster.nodes = broken[:3]
+
+    async def scenario():
+        async with cluster.leader():
+            for nodes, seconds in ((broken, 3 * MINUTE), (last, 45), (well if recovers else last, 3 * MINUTE)):
+                cluster.nodes = nodes
+                await asyncio.sleep(seconds)
+
+    in_virtual_time(scenario)
+    end = "Resolved: 3 hosts are broken" if recovers else "Host d is broken"
+    assert [title for title in cluster.titles if "broken" in title] == ["3 hosts are broken", end]
+
+
 def test_agents_that_are_away_are_a_warning_of_their_own(tmp_path):
     away = [host(name, left=-3 * DAY, ready=True) for name in "ab"]
     broken = host("c", CRASHED, record={"result": "Succeeded"})
