@@ -33,13 +33,10 @@ def judge(objects: Objects, of_work: Sequence[Problem], now: float) -> list[Prob
         for problem in of_work
         if problem.kind == noderollout.KIND and problem.topic in (Topic.HOSTS_UNSTEADY, Topic.FAILED)
     }
-    blamed |= {
-        f"rollout {each.metadata.name}" for each in objects.rollouts if each.status.phase == noderollout.ROLLING_BACK
-    }
     problems = []
     for problem in filter(None, (hosts.judge(node, now) for node in nodes)):
         if problem.topic == Topic.UNSTEADY and (problem.suspect in blamed or _is_shared(problem, objects, now)):
-            continue  # The rollout reports it or is taking the release off, or the release is not the cause.
+            continue  # The rollout's problem says so for all its hosts, or the release is not the cause.
         of_outage = (_blame_canary(problem, canary, objects, now) for canary in canaries)
         problems.append(next(filter(None, of_outage), None) or undo.with_advice(problem, objects))
     problems = agents.with_common_cause(problems, objects)

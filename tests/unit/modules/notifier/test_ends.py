@@ -280,7 +280,7 @@ def test_aborted_job_has_not_failed(tmp_path):
     assert told(tmp_path, {"jobs": [ended("Failure", "CheckFailed", abort=True)], "nodes": [host()]}) == [{}]
 
 
-def test_undo_resolves_nothing_at_its_beginning_and_speaks_for_its_unsteady_hosts(tmp_path):
+def test_undo_resolves_nothing_while_its_hosts_still_run_the_release(tmp_path):
     failure = Failure(stage="all", reason="Undone", message="an undo was requested", roll_back=True, undone=True)
     hosts = [host("a", replace(UP, harm="exit", harm_repeats=True), version=NEW, record={"result": "Succeeded"})]
     undoing = completed(phase="RollingBack", failure=failure)
@@ -288,9 +288,9 @@ def test_undo_resolves_nothing_at_its_beginning_and_speaks_for_its_unsteady_host
     warned, begun = told(tmp_path, {"rollout": completed(), "nodes": hosts}, {"rollout": undoing})
 
     assert f"{NEW} has made hosts unsteady" in warned
-    assert list(begun) == [f"{NEW} is being undone"]
-    assert topics(0, undoing, hosts=hosts) == []
-    assert topics(0, completed(phase="RolledBack", failure=failure), hosts=hosts) == ["a Unsteady"]
+    assert f"{NEW} is being undone" in begun
+    assert not [title for title in begun if title.startswith("Resolved")]
+    assert topics(0, undoing, hosts=hosts) == ["a Unsteady"]
 
 
 def test_missed_host_is_no_longer_called_offline_while_it_goes_back():
