@@ -1,6 +1,7 @@
 """A command imports only what it needs, because operators wait for those imports each time."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -17,7 +18,9 @@ assert kubernetes_asyncio.config.kube_config.ApiClient is kubernetes_asyncio.cli
 """
 
 
-def test_job_list_imports_no_models_and_leaves_the_library_whole(tmp_path):
+def test_job_list_imports_no_models_and_leaves_the_library_whole(tmp_path, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("BEEHIVE_")]:
+        monkeypatch.delenv(name)  # Any such variable may be a setting, so the command would load all modules' settings.
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         kubeconfig = {
