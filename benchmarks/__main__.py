@@ -19,7 +19,7 @@ NAMES = (
 )  # fmt: skip
 RUNS_KUBEEDGE = ("kubeedge", "kubeedge_fleet", "kubeedge_host")
 BOOTS_HOSTS = ("downtime", "downtime_kubelet", "downtime_with_data", "idle", *RUNS_KUBEEDGE)
-_ON_SHIPPED_PYTHON = ("wave", "wave_counts")
+_ON_SHIPPED_PYTHON = ("delivery", "delivery_mirror", "wave", "wave_counts")
 _REGISTRY = {"docker-registry": "docker-registry", "skopeo": "skopeo"}
 PACKAGES = {
     "delivery": _REGISTRY,
