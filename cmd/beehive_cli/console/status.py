@@ -1,6 +1,6 @@
 """`beehive status`: the top of the fleet page on one screen. It makes no judgement of its own."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -81,20 +81,16 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     etcd: EtcdSummary
 
 
-def summarize(
-    objects: Objects, records: CloudRecords, now: float, nodes: Sequence[fleet.SummarizedNode] | None = None
-) -> FleetStatus:
-    """Return the status. A caller that keeps the summaries of the Nodes may give them."""
-    if nodes is None:
-        nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
+def summarize(objects: Objects, records: CloudRecords, now: float) -> FleetStatus:
+    nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
     failed = {result.entry.node_name for result in find_failures(objects.jobs, objects.nodes)}
     states = fleet.find_states([node.summary for node in nodes], failed, now)
     managed = [node for node in nodes if node.summary.connected is not None or is_edge(node.node)]
     counts = {"all": len(nodes), **{state: len(names) for state, names in states.items()}}
     problems = find_problems(objects, now)
     return FleetStatus(
-        headline=_find_headline(problems, objects),
-        summary=fleet.as_items(map(groups.as_one, groups.group(problems)), now),
+        headline=find_headline(problems, objects),
+        summary=group_items(problems, now),
         attention=fleet.as_items(problems, now),
         unreadable=dict(objects.unreadable),
         work=list(_list_work(objects)),
@@ -109,7 +105,12 @@ def summarize(
     )
 
 
-def _find_headline(problems: Sequence[Problem], objects: Objects) -> str:
+def group_items(problems: Sequence[Problem], now: float) -> list[fleet.AttentionItem]:
+    """Return the problems, with the hosts that have the same one as one item."""
+    return fleet.as_items(map(groups.as_one, groups.group(problems)), now)
+
+
+def find_headline(problems: Sequence[Problem], objects: Objects) -> str:
     if problems:
         return "Needs a person:"
     if objects.unreadable:
@@ -216,13 +217,13 @@ def format_status(status: FleetStatus, now: float, screen: int | None, *, shows_
     return [*wrapped(lines, screen), *versions, "", *wrapped([f"etcd: {status.etcd.message}"], screen)]
 
 
-def describe_gaps(status: FleetStatus) -> Iterator[str]:
-    for kind, why in status.unreadable.items():
+def describe_gaps(unreadable: Mapping[str, str]) -> Iterator[str]:
+    for kind, why in unreadable.items():
         yield f"This status is incomplete, because {describe_kind(kind)} could not be read. {why}"
 
 
 def _attention_lines(status: FleetStatus, now: float, limit: int | None) -> Iterator[str]:
-    yield from describe_gaps(status)
+    yield from describe_gaps(status.unreadable)
     yield status.headline
     items = status.summary if limit else status.attention
     for item in items[:limit]:

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api.attention import find_problems
 from beehive.api.attention.results import find_failures
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import LabelSelector
@@ -14,7 +15,7 @@ from beehive.api.version import all_numbers
 from beehive_cli.console.fleet import SummarizedNode, count_versions, find_states
 from beehive_cli.console.job import build
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
-from beehive_cli.console.status import describe_gaps, summarize
+from beehive_cli.console.status import describe_gaps, find_headline, group_items
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import show_items
@@ -61,10 +62,11 @@ class Fleet:
         page = min(pages, _requested_page(parameters))
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
-        status = summarize(snapshot.objects(), snapshot.records, now, list(self._summaries.values()))
+        objects = snapshot.objects()
+        problems = find_problems(objects, now)
         return {
-            "verdict": {"headline": status.headline, "gaps": list(describe_gaps(status))},
-            "attention": show_items(status.summary, snapshot),
+            "verdict": {"headline": find_headline(problems, objects), "gaps": list(describe_gaps(objects.unreadable))},
+            "attention": show_items(group_items(problems, now), snapshot),
             "counts": counts,
             "versions": [{"target": target, "versions": rows} for target, rows in count_versions(selected).items()],
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},
