@@ -191,8 +191,8 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
         without_settings = CliRunner().invoke(beehive, doctor)
         running.send_signal(signal.SIGINT)
         assert running.wait(60) == 0, output_lines
-    # One host is offline on purpose, and the demo has no RBAC.
-    expected = {("agents", "warning"), ("permissions", "unknown"), ("limits", "unknown")}
+    # One host is offline on purpose, so the job has left it behind. The demo has no RBAC.
+    expected = {("agents", "warning"), ("work", "warning"), ("permissions", "unknown"), ("limits", "unknown")}
     assert complaints(examined) == expected, examined.stdout
     assert complaints(without_settings) == {("webhooks", "unknown"), ("hub", "unknown"), *expected}
     assert asked.returncode == 0, asked.stderr

@@ -143,6 +143,8 @@ def test_guide_recovers_from_a_lost_cluster(tmp_path):
             site.add_node("good")
             site.start()
             wait_until(good.is_connected, "The host's return", 120)
+            stolen.agent.kill()  # An agent that was refused waits for minutes, unless it is restarted.
+            stolen.start_agent()
             wait_until(lambda: "its certificate was revoked" in site.hub.log.read_text(), "The refusal", 120)
             site.kubectl("wait", "--for=condition=Suspended", "nuj/first", "--timeout=80s")
             assert (good.starts(), stolen.is_connected()) == ([OLD, NEW], False)
