@@ -347,7 +347,7 @@ def test_this_projects_files_can_be_timed_for_shards(monkeypatch):
 
 
 def test_model_tests_of_the_readme_exist():
-    models = re.findall(r"`(\S+)::(\w+)`", (TOP / "tests/README.md").read_text())
+    models = re.findall(r"`(test_\w+)` in `(\S+)`", (TOP / "tests/README.md").read_text())
 
     assert len(models) > 10
-    assert [name for file, name in models if f"def {name}(" not in (TOP / "tests" / file).read_text()] == []
+    assert [name for name, file in models if f"def {name}(" not in (TOP / "tests" / file).read_text()] == []

@@ -48,7 +48,8 @@ def demo(*arguments):
 
 def succeeds(*command, cwd=TOP):
     done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    needs_person = done.stdout.startswith("Needs a person:")  # `beehive status` says so with its exit code too.
+    assert done.returncode == (1 if needs_person else 0), f"{command}\n{done.stdout}{done.stderr}"
     assert "has no attribute" not in done.stdout + done.stderr
     return done.stdout
 
@@ -70,11 +71,11 @@ def kept():
 
 @pytest.mark.exhaustive
 def test_hints_can_be_pasted(kept, tmp_path):
-    assert paste_hints(kept, tmp_path) == 7
+    assert paste_hints(kept, tmp_path) == 8
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize(("arguments", "hints"), [(["--ui"], 4), (["--keep", "--scenario", "config"], 7)])
+@pytest.mark.parametrize(("arguments", "hints"), [(["--ui"], 5), (["--keep", "--scenario", "config"], 8)])
 def test_hints_of_the_page_and_of_a_job_can_be_pasted(tmp_path, arguments, hints):
     with demo(*arguments) as printed:
         assert paste_hints(printed, tmp_path) == hints
