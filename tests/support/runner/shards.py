@@ -33,6 +33,8 @@ _UNMEASURED = {
     "tests/e2e/vm/": 300,
     "tests/e2e/": 150,
     "tests/integration/": 20,
+    "tests/unit/modules/rollout/test_full_years": 1200,
+    "tests/unit/modules/rollout/test_year": 150,
     "": 5,
 }
 """The seconds that are assumed for an exhaustive test until it has been measured, by the start of its path."""
