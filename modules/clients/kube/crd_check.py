@@ -3,7 +3,8 @@
 Another CRD, such as KubeEdge's, lacks some fields, and the API server prunes those when it reads the stored job. Any
 write would then delete them permanently, including spec.suspend and the nodes' attempts. Each write therefore also sets
 a field that only Beehive's CRD has, in the part of the job that the write cannot change. With fieldValidation=Strict,
-another CRD rejects the whole write. With Beehive's CRD, the extra operation has no effect.
+another CRD rejects the whole write. With Beehive's CRD, the extra operation has no effect. The CRD of an earlier
+release rejects a write in the same way if it lacks one of the written fields.
 """
 
 from beehive.api.kinds import UPGRADES, JobKind
@@ -23,7 +24,7 @@ def crd_path(kind: JobKind) -> str:
 def foreign_crd(kind: JobKind) -> Rejected:
     """Return the result of a write that another CRD has rejected."""
     return Rejected(
-        "the installed CustomResourceDefinition is not Beehive's and would drop fields of the job; "
+        "the installed CustomResourceDefinition is not that of this Beehive release, and would drop fields of the job; "
         f"replace it: {kind.crd_command} | kubectl apply --server-side --force-conflicts -f -",
         may_pass=True,
     )

@@ -11,10 +11,12 @@ from beehive_cli.demo.children import COMMAND as TODAY
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.fleets.mixed_versions import MixedFleet
+from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(400)
 SUCCESSFUL = ("Successful", "")
 DATA, CONFIG = "var/lib/kubeedge/schema", "etc/kubeedge/config/edgecore.yaml"
+OUTDATED = "CustomResourceDefinition is not that of this Beehive release"
 ONE_STAGE = [{"name": "all"}]
 
 
@@ -73,7 +75,7 @@ def test_job_keeps_the_data_and_leaves_a_released_agent_alone(start_fleet, relea
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("older_part", ["cloud", "crd"])
 def test_released_cloud_or_crd_makes_the_job_a_downgrade(start_fleet, released, older_part):
-    fleet = start_fleet(*((released, TODAY) if older_part == "crd" else (TODAY, released)))
+    fleet = start_fleet(released if older_part == "crd" else TODAY, released)
     fleet.offer(OLD)
     host = fleet.add_host("edge", TODAY)
     fleet.apply_job("up", NEW)
@@ -87,7 +89,12 @@ def test_released_cloud_or_crd_makes_the_job_a_downgrade(start_fleet, released, 
             fleet.operate(TODAY, *command)
         source = msgspec.json.decode(fleet.server.kubectl("get", "nuj", "up", "-o", "json"), type=NodeUpgradeJob)
         (manifest,) = manifests_keeping_data(source, Selection({"edge": OLD}, {}), "back", {})
+        fleet.cloud.end()
         fleet.server.kubectl("create", "--validate=false", "-f", "-", stdin=json.dumps(manifest))
+        fleet.start_cloud(TODAY)
+        wait_until(lambda: OUTDATED in fleet.cloud.log.read_text(), "The request for the current CRD", 90)
+        assert state(host) == (NEW, "today's", False), "the job waits while the CRD is outdated"
+        fleet.update_crd(TODAY)
     assert fleet.outcome("back") == [SUCCESSFUL]
     assert state(host) == (OLD, "today's", False)
 
