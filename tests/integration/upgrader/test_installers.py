@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -65,7 +66,8 @@ class Uv:
 
     def install(self, top, state):
         run(self.PROGRAM, "venv", "--allow-existing", "--python", "/usr/bin/python3", top)
-        run(self.PROGRAM, "pip", "install", "--python", top / "bin/python", *FROM_PYPI[state])
+        with tempfile.TemporaryDirectory() as locks:  # uv leaves a lock file for each package that it builds.
+            run(self.PROGRAM, "pip", "install", "--python", top / "bin/python", *FROM_PYPI[state], TMPDIR=locks)
 
     def check(self, top):
         run(self.PROGRAM, "pip", "check", "--python", top / "bin/python")
