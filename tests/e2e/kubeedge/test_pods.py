@@ -167,6 +167,7 @@ def test_good_upgrade_outlasts_five_minutes_without_a_link(cluster, beehive, edg
     assert entry["phase"] == "Successful", entry
     assert "cannot connect to CloudCore" in log
     shop.require_working()
+    cluster.wait_for_node(CANARY, NEW)  # The agent may reconnect before EdgeCore, and a job skips a NotReady Node.
     beehive.run("job", "rollback", "cut", "--name", "cut-back", "--yes")
     assert finished_entry(cluster, "nodeupgradejob", "cut-back")["phase"] == "Successful"
     edge.type(f"rm {drop_in}; systemctl daemon-reload")
