@@ -14,7 +14,7 @@ from beehive.files import read_text
 from modules.clients.linux import procfs
 from modules.clients.linux.kill import kill_processes
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services import run_ends
+from modules.upgrader.host.services import run_ends, run_log
 from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
@@ -39,6 +39,7 @@ _UNRESPONSIVE_TIMEOUT = 15.0
 _POLL = 0.1
 _LOG_LINES = 20
 _HISTORY_LINES = 200
+_AS_ENTRIES = ("--output=json", "--all", f"--output-fields={run_log.FIELDS}")
 _STOP_TIMES = "ActiveExitTimestampMonotonic,InactiveEnterTimestampMonotonic,TimeoutStopUSec,SendSIGKILL"
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
@@ -210,7 +211,11 @@ class SystemdServices:
         # journald may fail to attribute the output of a very short-lived process to its invocation.
         began = self._shown(service, "ExecMainStartTimestamp")
         since = (f"--since={began}",) if began else ()
-        return _journal(lines, (*since, f"_SYSTEMD_UNIT={unit_name(service)}"))
+        entries = _journal(lines, (*since, *_AS_ENTRIES, f"_SYSTEMD_UNIT={unit_name(service)}"))
+        # That time is in whole seconds, in which the process of the start before may have logged as well.
+        restarts = self.status(service).restarts if entries else 0
+        restarted = [end.run for end in self.ends(service)[-restarts:]] if restarts else []
+        return run_log.read_lines(entries, [*restarted, run] if run else None)[-lines:]
 
     def forget(self, service: Service) -> None:
         with contextlib.suppress(UnavailableError):

@@ -2,6 +2,7 @@
 
 import contextlib
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -55,6 +56,31 @@ class TestSystemdServices(Contract):
         assert manager.log_tail(service, 1) == ["last words"]
         manager.stop(service)
         assert not manager.status(service).active
+
+    @pytest.mark.parametrize("settings", ["", "Restart=always\nRestartSec=0\nStartLimitBurst=3\n"])
+    def test_silent_start_does_not_show_the_log_of_the_start_before(self, manager, tmp_path, settings):
+        """The old program logs in the second in which the new one starts."""
+        manager.extra = settings
+        service = Service("silent", (str(script(tmp_path, "while :; do echo old; sleep 0.01; done")),))
+        manager.start(service)
+        wait_until(lambda: manager.log_tail(service, 1) == ["old"], "the old program's line")
+        (tmp_path / "program").unlink()
+        script(tmp_path, "exit 1")
+        time.sleep(1 - time.time() % 1)
+        manager.restart(service)
+        wait_until(lambda: manager.status(service).exit_code == 1, "the end")
+        assert manager.log_tail(service, 5) == []
+
+    @pytest.mark.parametrize("words", ["last words", "\x1b[31mred", "long " * 1000], ids=["text", "colour", "long"])
+    def test_crash_is_quoted_while_the_automatic_restart_is_still_silent(self, manager, tmp_path, words):
+        manager.extra = "Restart=always\nRestartSec=0\n"
+        crashed = tmp_path / "crashed"
+        next_second = 'now=$(date +%s); while [ "$(date +%s)" = "$now" ]; do sleep 0.01; done'
+        text = f"[ -e {crashed} ] && exec sleep 60\ntouch {crashed}\n{next_second}\necho '{words}!'\nsleep 0.1\nexit 1"
+        service = Service("restarted", (str(script(tmp_path, text)),))
+        manager.start(service)
+        wait_until(lambda: (status := manager.status(service)).restarts and status.pid, "the restart")
+        assert manager.log_tail(service, 5) == [f"{words}!"]
 
     def test_explicit_start_resets_the_restart_count(self, manager: UnitWriting, tmp_path: Path) -> None:
         manager.extra = "Restart=always\nRestartSec=0\nStartLimitBurst=100\n"
