@@ -46,11 +46,15 @@ def demo(*arguments):
     )
 
 
-def succeeds(*command, cwd=TOP):
+def completed(*command, cwd=TOP):
     done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=120, check=False)
-    needs_person = done.stdout.startswith("Needs a person:")  # `beehive status` says so with its exit code too.
-    assert done.returncode == (1 if needs_person else 0), f"{command}\n{done.stdout}{done.stderr}"
     assert "has no attribute" not in done.stdout + done.stderr
+    return done
+
+
+def succeeds(*command, cwd=TOP):
+    done = completed(*command, cwd=cwd)
+    assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
     return done.stdout
 
 
@@ -59,7 +63,10 @@ def paste_hints(printed, directory):
     hints = re.findall(r"^   +((?:\S*beehive|kubectl) .*)", printed.partition("Try ")[2], re.MULTILINE)
     for hint in hints:
         command = hint if "--kubeconfig" in hint else f"{hint} --help"
-        assert succeeds("env", path_setting(), f"HOME={directory}", "sh", "-c", command, cwd=directory)
+        done = completed("env", path_setting(), f"HOME={directory}", "sh", "-c", command, cwd=directory)
+        needs_person = done.stdout.startswith("Needs a person:")  # `beehive status` says so with its exit code too.
+        assert done.returncode == (1 if needs_person else 0), f"{command}\n{done.stdout}{done.stderr}"
+        assert done.stdout
     return len(hints)
 
 

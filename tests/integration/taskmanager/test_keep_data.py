@@ -91,12 +91,23 @@ def test_released_cloud_or_crd_makes_the_job_a_downgrade(start_fleet, released, 
         (manifest,) = manifests_keeping_data(source, Selection({"edge": OLD}, {}), "back", {})
         fleet.cloud.end()
         fleet.server.kubectl("create", "--validate=false", "-f", "-", stdin=json.dumps(manifest))
-        fleet.start_cloud(TODAY)
-        wait_until(lambda: OUTDATED in fleet.cloud.log.read_text(), "The request for the current CRD", 90)
-        assert state(host) == (NEW, "today's", False), "the job waits while the CRD is outdated"
         fleet.update_crd(TODAY)
+        fleet.start_cloud(TODAY)
     assert fleet.outcome("back") == [SUCCESSFUL]
     assert state(host) == (OLD, "today's", False)
+
+
+@pytest.mark.exhaustive
+def test_job_waits_while_its_crd_is_outdated(start_fleet, released):
+    fleet = start_fleet(released, released)
+    host = fleet.add_host("edge", TODAY)
+    fleet.cloud.end()
+    fleet.apply_job("up", NEW)
+    fleet.start_cloud(TODAY)
+    wait_until(lambda: OUTDATED in fleet.cloud.log.read_text(), "The request for the current CRD", 90)
+    assert host.starts()[-1] == OLD
+    fleet.update_crd(TODAY)
+    assert fleet.outcome("up") == [SUCCESSFUL]
 
 
 @pytest.mark.exhaustive
