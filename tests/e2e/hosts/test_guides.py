@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from beehive_cli.demo.children import COMMAND
-from tests.support.hosts.cloud import await_target, cloud_at, register
+from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.database import make_database
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.manual.guides import fenced, type_guide
@@ -21,7 +21,6 @@ from tests.support.servers.standins import Variant, standin
 from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
-ADDRESS = "127.77.0.23"
 OLD, NEW, DATA = "v1.30.3+k3s1", "v1.30.4+k3s1", "/var/lib/rancher/k3s"
 
 

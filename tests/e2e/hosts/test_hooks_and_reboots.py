@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from beehive.api.kinds import REBOOTS
-from tests.support.hosts.cloud import cloud_at
+from tests.support.hosts.cloud import ADDRESS, cloud_at
 from tests.support.hosts.edge import NEW, OLD, final_report
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost
 from tests.support.hosts.shipped import AGENT, Bare
@@ -17,7 +17,6 @@ from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, edgecore, standin
 from tests.support.tools.waiting import wait_until
 
-ADDRESS = "127.77.0.2"
 NOTE = 'echo "$UPGRADE_HOOK $(cat /proc/1/root/proc/sys/kernel/random/boot_id)" >> /root/ran'
 PARK = "test -e /root/idle || { echo the shift ends at six; exit 75; }"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from beehive_cli.demo.cluster import Cluster
-from tests.support.hosts.cloud import cloud_at
+from tests.support.hosts.cloud import ADDRESS, cloud_at
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.shipped import AGENT, Bare, running_keadms
@@ -24,7 +24,6 @@ from tests.support.tools.waiting import wait_until
 
 # After a source change, the first test runs the build.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
-ADDRESS = "127.77.0.1"
 """The address of `hub.example`: an otherwise unused loopback address, so that the documented ports are free."""
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
 

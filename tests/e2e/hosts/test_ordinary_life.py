@@ -5,14 +5,13 @@ import json
 import pytest
 
 from beehive.api.inventory import INVENTORY, parsed
-from tests.support.hosts.cloud import await_target, cloud_at, register
+from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.edge import PYTHON
 from tests.support.servers.standins import standin
 from tests.support.servers.toxiproxy import toxiproxy
 from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.ordinary_life import CASES
 
-ADDRESS = "127.0.0.87"
 LINK_PORT = 10001
 FIRST_START_FAILS = """[Service]
 ExecStartPre=/bin/sh -c 'test -e /run/tried || { touch /run/tried; exit 1; }'

@@ -11,7 +11,7 @@ import pytest
 from beehive.api.remarks.status import remarks_of
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
-from tests.support.hosts.cloud import await_target, cloud_at, register
+from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.real_applications import APPLICATIONS
 from tests.support.hosts.real_recipes import RECIPES
 from tests.support.hosts.real_services import BROKEN_VERSION, HTTP, SERVICES
@@ -22,7 +22,7 @@ from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE
 
 pytestmark = pytest.mark.timeout(1500)
-ADDRESS, IMAGES = "127.77.0.24", "/srv/images"
+IMAGES = "/srv/images"
 ALWAYS = ("nginx", "valkey")
 
 

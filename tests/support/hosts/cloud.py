@@ -1,12 +1,17 @@
 """A cloud that booted hosts reach on the default ports, so that they join with the documented commands."""
 
 import contextlib
+import ipaddress
 import json
+import os
 import subprocess
 
 from beehive_cli.demo.cluster import Cluster
 from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
+
+ADDRESS = str(ipaddress.ip_address("127.128.0.0") + os.getpid())
+"""A loopback address of this process alone. The ports are fixed, and several workers may run tests of one file."""
 
 
 @contextlib.contextmanager
