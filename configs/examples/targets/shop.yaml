@@ -4,7 +4,7 @@ upgrader:
       directory: /opt/shop
       executable: /opt/shop/wsgi.py
       format: any
-      runsFrom: [/opt/python/bin/python3.11]
+      runsFrom: [/opt/python/bin/python3.14]
       versionArgs: []
       config: /opt/shop/config.json
       database: /opt/shop/instance

@@ -112,6 +112,8 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
     target = host.machine.path(f"/etc/beehive/edge.yaml.d/target-{name}.yml")
     if service.by_hand:
         target.write_text(f"{target.read_text()}      {service.by_hand} # added by hand\n")
+    if service.database_comment:
+        target.write_text(target.read_text().replace("database:", f"# {service.database_comment}\n      database:"))
     if service.excluded:
         further = f", {', '.join(service.excluded)}] # extended by hand"
         target.write_text(re.sub(r"(exclude: .*)\]", rf"\1{further}", target.read_text()))

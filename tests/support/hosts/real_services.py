@@ -50,6 +50,8 @@ class RealService:
     install: str = "install release/* /usr/local/bin"
     by_hand: str = ""
     """The lines that are added to the proposed target."""
+    database_comment: str = ""
+    """The comment that is added above its `database`."""
     excluded: tuple[str, ...] = ()
     """The paths that are added to its `exclude`."""
     warnings: tuple[str, ...] | None = None
@@ -207,6 +209,8 @@ SERVICES = (
         "Restart=always\nRestartSec=10s",
         install="install release/* /usr/local/bin; install -d -m 700 -o etcd /var/lib/etcd",
         by_hand="companions: [/usr/local/bin/etcdctl]",
+        database_comment="Only for a single member. In a cluster, leave `database` out: "
+        "a member whose data is rewound cannot rejoin.",
         data="/var/lib/etcd",
         store="etcdctl put greeting hello",
         read="etcdctl get greeting",
