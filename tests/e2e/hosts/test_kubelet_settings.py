@@ -28,6 +28,7 @@ def test_reported_cases(on_host):
         "edit_that_is_not_in_use",
         "dependent_default",
         "stopped_behind_a_wrapper",
+        "flag_removed_behind_a_wrapper",
         "keys_in_the_wrong_case",
     ],
 )

@@ -159,6 +159,10 @@ class ConfigChange(Part, Fallbacks):
         skipped = () if config.restores else skipped_options(log)
         for keys in comparison.fields:
             if keys != _TOKEN and not program.equal(keys, expected.get(keys), after.effective.get(keys)):
+                # Behind a wrapper, the edit was worked out under the flags of the old process.
+                written = program.effective(tree.load(self._edit().after))
+                if program.equal(keys, written.get(keys), after.effective.get(keys)):
+                    raise RejectedError(f"{show(keys)} came from a flag or file that is gone now; retry the job")
                 raise RejectedError(f"{show(keys)} was overwritten when {name} started; change what writes the file")
             if keys in skipped:
                 raise RejectedError(f"{name} does not know the option {show(keys)}")

@@ -43,6 +43,7 @@ from tests.support.hosts.inside.settings_cases import (
 from tests.support.tools.seeds import seeded
 from tests.support.upgrader.updates import preview_of, run_update
 
+FLAG_IS_GONE = "came from a flag"
 _LINE = re.compile(r"(\S+): (?:stays|(.*?) ->) (.*) \[([^\[]*)\]")
 _NOT_FROM_FILES = ("tlsCertFile", "tlsPrivateKeyFile", "kind", "apiVersion")
 
@@ -216,8 +217,9 @@ def _try_case(service, chance):
             )
             if outcome == "Successful":
                 done.append((f"job{number}", before, None if is_pending else service.configz()))
-        # Behind a wrapper, a flag that was added since the start shows only after the restart.
-        shows_late = is_pending and next_invocation(service.host).is_wrapped and "outranks the file" in message
+        # Behind a wrapper, a flag that was added or removed since the start shows only after the restart.
+        names_flag = "outranks the file" in message or FLAG_IS_GONE in message
+        shows_late = is_pending and next_invocation(service.host).is_wrapped and names_flag
         is_pending &= service.pid() == pid
         assert outcome in ("Successful", "Unchanged", "refused") or (shows_late and outcome == "RolledBack"), message
         if outcome == "refused":
@@ -272,6 +274,17 @@ def edit_that_is_not_in_use(service):
 def dependent_default(service):
     _install_kubelet(service)
     assert "serializeImagePulls: true -> false [default]" in service.job({("maxParallelImagePulls",): 3})[1]
+
+
+def flag_removed_behind_a_wrapper(service):
+    """The running kubelet has the job's value from a flag, so the first job does not write it."""
+    lines = f"EnvironmentFile=/case/a.env\nExecStart=/usr/bin/env /usr/bin/kubelet --config={MAIN} {BASE_FLAGS} $A"
+    service.install(lines, {MAIN: yaml.safe_dump(HEADER), "/case/a.env": "A=--max-pods=50"})
+    service.write("/case/a.env", "A=")
+    fields = {("maxPods",): 50, ("kubeAPIQPS",): 7}
+    outcome, reason = service.job(fields)
+    assert (outcome, f"maxPods {FLAG_IS_GONE}" in reason) == ("RolledBack", True), reason
+    assert (service.job(fields)[0], service.configz()["maxPods"]) == ("Successful", 50)
 
 
 def stopped_behind_a_wrapper(service):
