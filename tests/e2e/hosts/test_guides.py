@@ -125,7 +125,7 @@ def test_own_service_that_fails_in_a_soak(add_host, cluster, registry):
         ("systemctl kill --signal=SIGKILL broker", "broker was killed by SIGKILL"),
     ):
         beehive("rollout retry north --yes")
-        shows("soaking")
+        shows("Soaking until")
         host.type(fault)
         shows(named)
         host.type("rm -f /root/broken")

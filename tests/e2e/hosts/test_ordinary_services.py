@@ -285,6 +285,7 @@ def test_launcher_of_an_environment_that_was_built_elsewhere(host):
     host.serve({}, {"broker.service": unit}, "rm -r /build; chown app /opt/app/bin/helper.py")
     host.describe(directory="/opt/app", executable="/opt/app/bin/broker", format="any")
     give_job(host, "v1.1", image=IMAGE)
+    assert results(host)["Upgrade"].status == "True"
     host.await_line("1.1 ")
     assert host.shell("stat -c %U /opt/app/spool /opt/app/bin/helper.py").split() == ["root", "app"]
     assert "Upgrade True" in host.job("v1.0")
