@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 
-from beehive_cli.demo.cluster import Cluster
+from beehive_cli.demo.cluster import ETCD_REPORT, Cluster
 from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
 
@@ -23,6 +23,7 @@ def cloud_at(directory, address, advertised):
         sockets = {name: {"address": address, "port": port} for name, port in (("websocket", 10000), ("https", 10002))}
         settings["cloudhub"] = {**sockets, "advertise": [advertised]}
         cluster.cloud.config.write_text(json.dumps(settings))
+        cluster.create_config_map(ETCD_REPORT, {})  # The chart provides it, and a server's turn is kept there.
         cluster.cloud.start()
         cluster.cloud.wait_until_ready()
         yield cluster
