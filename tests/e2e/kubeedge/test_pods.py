@@ -167,7 +167,9 @@ def test_good_upgrade_outlasts_five_minutes_without_a_link(cluster, beehive, edg
     assert entry["phase"] == "Successful", entry
     assert "cannot connect to CloudCore" in log
     shop.require_working()
-    cluster.wait_for_node(CANARY, NEW)  # The agent may reconnect before EdgeCore, and a job skips a NotReady Node.
+    # keadm posts the result itself, so the agent and EdgeCore may still be away, and a job would skip the node.
+    cluster.api.kubectl("wait", "--for=condition=BeehiveAgentConnected", f"node/{CANARY}", "--timeout=120s")
+    cluster.wait_for_node(CANARY, NEW)
     beehive.run("job", "rollback", "cut", "--name", "cut-back", "--yes")
     assert finished_entry(cluster, "nodeupgradejob", "cut-back")["phase"] == "Successful"
     edge.type(f"rm {drop_in}; systemctl daemon-reload")
