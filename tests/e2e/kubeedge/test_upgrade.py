@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from beehive.api.node import OFFLINE_LABEL
+from modules.upgrader.attempt import lost_link
 from tests.support.cluster import kubeedge
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
@@ -186,7 +187,7 @@ def test_edgecore_that_runs_but_does_not_work_is_rolled_back(cluster, workstatio
     drop_in = edge.write("/etc/systemd/system/edgecore.service.d/fault.conf", f"[Service]\n{FAULTS[fault]}\n")
     edge.type("systemctl daemon-reload")
     cluster.create_job(fault, version=NEW, nodeNames=["edge-7"], failureTolerate="0")
-    cluster.wait_for_job(fault, "Failure")
+    cluster.wait_for_job(fault, "Failure", seconds=lost_link.MAX_WAIT + 600)  # The host first waits for its link.
     record_property("transcript", workstation.type(f"beehive job describe {fault}"))
     entry = cluster.entries(fault)["edge-7"]
     assert (entry["phase"], entry["reasonCode"]) == ("Failure", "RolledBack"), entry

@@ -79,13 +79,13 @@ class Cluster:
         kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
         self.api.apply({**kind, "metadata": {"name": name}, "spec": spec})
 
-    def wait_for_job(self, name: str, phase: str) -> None:
+    def wait_for_job(self, name: str, phase: str, seconds: float = 900) -> None:
         """Wait until the job has ended, and check its phase."""
 
         def status() -> dict[str, Any]:
             return self.api.get("nodeupgradejob", name).get("status", {})
 
-        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), f"job {name} ends", 900, pause=1)
+        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), f"job {name} ends", seconds, pause=1)
         assert status()["phase"] == phase, status()
 
     def run_pod(self, name: str, node: str, image: str = PAUSE) -> None:
