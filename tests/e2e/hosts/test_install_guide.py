@@ -24,7 +24,6 @@ from tests.support.tools.waiting import wait_until
 
 # After a source change, the first test runs the build.
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
-"""The address of `hub.example`: an otherwise unused loopback address, so that the documented ports are free."""
 IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
 
 
