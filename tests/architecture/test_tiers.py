@@ -341,6 +341,11 @@ def test_durations_follow_the_last_passes():
     assert durations.merge(known, (progress.Entry(*one) for one in logged)) == {slow: 2.0, failed: 4.0}
 
 
+def test_quick_end_to_end_test_is_recorded_so_that_no_time_is_assumed_for_it():
+    name = "tests/e2e/cluster/test_pod_signs.py::TestRealKubelet::test_rules_tell_the_ends_apart"
+    assert durations.merge({}, [progress.Entry(name, "passed", 0)]) == {name: 0}
+
+
 def test_this_projects_files_can_be_timed_for_shards(monkeypatch):
     monkeypatch.chdir(TOP)
     assert shards.seconds_by_file(["tests/scenarios"])["tests/scenarios/test_scenarios.py"] > 0

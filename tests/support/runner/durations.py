@@ -17,6 +17,8 @@ from tests.support.runner import progress
 FILE = TOP / "tests/durations.json"
 LONG = 0.05
 """The seconds for all cases from which a test is recorded."""
+_ALWAYS_RECORDED = "tests/e2e/"
+"""An exhaustive test here that has no record is assumed to take minutes, but many only read a fixture's result."""
 
 
 def function_of(node_id: str) -> str:
@@ -36,7 +38,9 @@ def merge(known: Mapping[str, float], entries: Iterable[progress.Entry]) -> dict
     for name, seconds in {one.name: one.seconds for one in entries if one.outcome == progress.PASSED}.items():
         cases[function_of(name)].append(seconds)
     merged = {name: seconds for name, seconds in known.items() if name not in cases}
-    merged |= {name: float(f"{statistics.mean(times):.2g}") for name, times in cases.items() if sum(times) >= LONG}
+    for name, times in cases.items():
+        if sum(times) >= LONG or name.startswith(_ALWAYS_RECORDED):
+            merged[name] = float(f"{statistics.mean(times):.2g}")
     return {name: seconds for name, seconds in merged.items() if _exists(name)}
 
 
