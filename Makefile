@@ -23,7 +23,7 @@ help:
 	@echo 'make test-rootless [TIERS=...]  run the other tests that need no root (needs a full clone; takes K too)'
 	@echo 'make test-root [TIERS=...]      run the tests that need root, on a Debian that can be thrown away (takes K too)'
 	@echo 'make test-system [TIERS=...]    run the tests of test-rootless and test-root together, as root'
-	@echo 'make test-all [SHARD=2/13]      run every test, also the exhaustive ones; it continues where it stopped'
+	@echo 'make test-all [SHARD=2/14]      run every test, also the exhaustive ones; it continues where it stopped'
 	@echo 'make static                     check format, lint, types, imports and complexity'
 	@echo 'make check                      run those checks, and the unit tests of make test'
 	@echo 'make coverage [TIERS=...]       report the branch coverage of the unit and integration tiers'
