@@ -326,9 +326,17 @@ def test_shards_are_balanced_and_an_edit_during_the_run_voids_a_pass(tmp_path, m
     monkeypatch.setattr(progress, "source_digest", iter(["before", "after"]).__next__)
     split = shards.Split({"a": 600, "b": 3000, "c": 1200}, 2)
     assert split.files == {1: ["b"], 2: ["c", "a"]}
-    assert ["use more shards" in split.forecast(number) for number in (1, 2)] == [True, False]
     split.record(1, passed=True)
     assert split.summary().endswith("none; left: 1, 2")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "advised"),
+    [({"a": 1500, "b": 1500}, True), ({"a": 600, "b": 1200}, False), ({"a": 3000}, False)],
+    ids=["too-long", "short-enough", "one-file-cannot-be-divided"],
+)
+def test_more_shards_are_advised_only_where_they_help(seconds, advised):
+    assert ("use more shards" in shards.Split(seconds, 1).forecast(1)) is advised
 
 
 def test_durations_follow_the_last_passes():

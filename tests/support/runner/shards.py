@@ -98,7 +98,8 @@ class Split:
     def forecast(self, number: int) -> str:
         """Say what a shard will run, and whether that is too much."""
         minutes = round(self.seconds[number] / 60)
-        advice = f"; use more shards to stay within {LIMIT // 60}" if self.seconds[number] > LIMIT else ""
+        should_divide = self.seconds[number] > LIMIT and len(self.files[number]) > 1
+        advice = f"; use more shards to stay within {LIMIT // 60}" if should_divide else ""
         return f"shard {number}/{len(self.files)}: {len(self.files[number])} files, about {minutes} min{advice}"
 
     def record(self, number: int, *, passed: bool) -> None:
