@@ -27,8 +27,9 @@ if [ -n "$suits" ] && [ -n "$found" ] && [ "$found" != "$suits" ]; then
     exit 1
 fi
 {manner}
+sleep 60 &  # Before the trap, because a child that is forked with it can miss the SIGTERM and outlive the stop.
 trap 'exit 0' TERM
-while :; do sleep 60 & wait $!; done
+while :; do wait $!; sleep 60 & done
 """
 
 
