@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from tests import TOP
 
-_WIDTH, _LEFT, _BAR, _ROW, _TOP = 760, 300, 290, 50, 14
+_WIDTH, _LEFT, _BAR, _ROW, _TOP = 800, 300, 290, 50, 14
 _OURS, _THEIRS = "#0969da", "#afb8c1"
 _NUMBER = re.compile(r"[\d,]*\.?\d+")
 
