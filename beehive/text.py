@@ -61,3 +61,8 @@ def some(items: Sequence[T], name: Callable[[T], str] = str, limit: int = 3) -> 
     """Join the names of the first few items and count the rest: `a, b, c and 1,200 more`."""
     shown = ", ".join(map(name, items[:limit]))
     return shown if len(items) <= limit else f"{shown} and {len(items) - limit:,} more"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Format names as `edge-1, edge-2, edge-3 and 4 more`, truncating long ones."""
+    return some(names, lambda name: name if len(name) <= 30 else f"{name[:29]}…", 3)

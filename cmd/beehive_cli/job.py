@@ -4,10 +4,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from beehive.api.host_warnings import selector_warnings
 from beehive.api.kinds import KINDS, UPGRADES, JobKind, find_kind, reference
 from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
-from beehive.api.warnings import selector_warnings, spec_warnings
+from beehive.api.warnings import spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job.client import Jobs, StoredJob

@@ -3,13 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from beehive.api import v1alpha1
+from beehive.api.host_warnings import host_warnings, selector_warnings
 from beehive.api.inventory import running_version
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
 from beehive.api.version import all_numbers, is_newer, normalised
-from beehive.api.warnings import host_warnings, listed, selector_warnings, spec_warnings
+from beehive.api.warnings import spec_warnings
 from beehive.api.work import work_of
+from beehive.text import listed
 from modules.admission.cluster_view import ClusterView
 
 MAX_WARNING_LENGTH = 250

@@ -18,10 +18,9 @@ from beehive.api.noderollout import ROLLING_BACK, NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
 from beehive.api.remarks.codes import RemarkCode
 from beehive.api.selection import selected
-from beehive.api.warnings import listed
 from beehive.api.work import Reboot, summary_of, work_of
 from beehive.environment import parse_time
-from beehive.text import as_sentence, one_line
+from beehive.text import as_sentence, listed, one_line
 
 HOSTS_SUBJECT = "hosts"
 NEWS_SECONDS = 86400.0

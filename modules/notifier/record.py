@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from beehive.api import agents
 from beehive.api.attention.model import MAX_HOSTS
-from beehive.api.warnings import listed
+from beehive.text import listed
 from modules.notifier.notices import HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
 
 CONFIG_MAP = agents.CONFIG_MAP

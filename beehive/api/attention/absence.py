@@ -8,8 +8,8 @@ from beehive.api.attention.model import PATIENCE, Problem, Topic, Work, problem_
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_ready, ready_changed_at
 from beehive.api.proof import usual_absence
-from beehive.api.warnings import listed
 from beehive.environment import parse_time
+from beehive.text import listed
 
 _LATE_RETURN_PATIENCE = 120.0
 

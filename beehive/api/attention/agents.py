@@ -9,9 +9,8 @@ from beehive.api.attention import absence
 from beehive.api.attention.model import AGENT, FLEET, PATIENCE, Objects, Problem, Topic, problem_of
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
-from beehive.api.warnings import listed
 from beehive.environment import parse_time
-from beehive.text import one_line
+from beehive.text import listed, one_line
 
 _RECONNECT_SECONDS = 90.0
 """The time in which the agents are usually back after a time without a leader."""

@@ -9,9 +9,8 @@ from beehive.api.attention.model import FLEET, Problem, Topic
 from beehive.api.certificates import YEAR, Certificate, Renewal, warning_time
 from beehive.api.inventory import INVENTORY, Inventory, inventory_of
 from beehive.api.node import Node, hold_of
-from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
-from beehive.text import one_line
+from beehive.text import listed, one_line
 
 _OFF = "away"
 _TRIED = "renewal failed"

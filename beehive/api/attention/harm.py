@@ -15,7 +15,7 @@ from beehive.api.rollout_records import installation_key, installation_on
 from beehive.api.selection import selected
 from beehive.api.tolerance import weigh
 from beehive.api.version import same
-from beehive.api.warnings import listed
+from beehive.text import listed
 
 _SAME_TIME = 120
 

@@ -29,9 +29,9 @@ from beehive.api.remarks.codes import meaning_of
 from beehive.api.remarks.status import warned_nodes
 from beehive.api.retries import refuse_resume
 from beehive.api.waits import WaitCode, waits_of
-from beehive.api.warnings import listed
 from beehive.api.windows import window_state
 from beehive.environment import parse_time, rfc3339
+from beehive.text import listed
 
 _OPEN = (api.PENDING, api.IN_PROGRESS)
 _UNDER_WAY = "a node has started, but has no result yet; before that: "

@@ -9,9 +9,9 @@ from beehive.api.attention import absence
 from beehive.api.attention.model import MAX_HOSTS, Problem, Topic, Work, problem_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.warnings import listed
 from beehive.api.windows import window_state
 from beehive.environment import parse_time, rfc3339
+from beehive.text import listed
 
 
 def update(

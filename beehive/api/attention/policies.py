@@ -14,8 +14,8 @@ from beehive.api.noderebootpolicy import NodeRebootPolicy, StuckHost
 from beehive.api.noderollout import STALLED
 from beehive.api.selection import selected
 from beehive.api.tolerance import weigh
-from beehive.api.warnings import listed
 from beehive.environment import parse_time
+from beehive.text import listed
 
 
 def share_nodes(

@@ -14,8 +14,8 @@ from beehive.api.noderollout import KIND as ROLLOUT
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer, same
-from beehive.api.warnings import listed
 from beehive.environment import parse_time
+from beehive.text import listed
 
 _UNAVAILABLE = (ReasonCode.NOT_CONNECTED, ReasonCode.NOT_READY)
 

@@ -19,6 +19,7 @@ from msgspec import inspect as shapes
 from beehive import documents
 from beehive.api import limits, noderebootpolicy, noderollout, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
+from beehive.api.host_warnings import selector_warnings
 from beehive.api.kinds import KINDS, PULLS, REBOOTS, JobKind, decode_spec, spec_struct
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderebootpolicy import RebootPolicySpec
@@ -26,7 +27,7 @@ from beehive.api.noderollout import NodeRolloutSpec
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, kubeedge_problems, printable
-from beehive.api.warnings import selector_warnings, spec_warnings
+from beehive.api.warnings import spec_warnings
 from beehive.errors import RejectedError
 from modules.admission import validation
 

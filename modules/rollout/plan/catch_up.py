@@ -14,7 +14,7 @@ from beehive.api.noderollout import CATCH_UP_STAGE, Failure
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import is_newer
 from beehive.api.waits import WaitCode, WaitStatus, wait_of
-from beehive.api.warnings import listed
+from beehive.text import listed
 from modules.rollout.plan.classify import (
     AFTER_SERVERS,
     CHANGED,

@@ -7,7 +7,7 @@ from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.selection import selected
 from beehive.api.skew import changes_kubernetes, is_control_plane
-from beehive.api.warnings import listed
+from beehive.text import listed
 from modules.rollout.plan.model import Claim
 
 

@@ -15,9 +15,9 @@ from beehive.api.presence import Presence
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.tolerance import Usage, weigh
 from beehive.api.waits import WaitCode, wait_of
-from beehive.api.warnings import listed
 from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
+from beehive.text import listed
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import CHANGED, FAILED, RETURNED, SILENT, UPDATED, Snapshot
 from modules.rollout.plan.comparisons import list_witnesses

@@ -16,7 +16,7 @@ from beehive.api.rollout_records import JobRelease
 from beehive.api.tolerance import Usage
 from beehive.api.version import is_newer
 from beehive.api.waits import WaitCode, WaitStatus, wait_of, waits_of
-from beehive.api.warnings import listed
+from beehive.text import listed
 from modules.rollout.plan import retries
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at

@@ -12,9 +12,8 @@ from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.tolerance import weigh
-from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
-from beehive.text import one_line
+from beehive.text import listed, one_line
 from modules.rollout.plan import (
     catch_up,
     comparisons,

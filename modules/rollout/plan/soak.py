@@ -16,8 +16,8 @@ from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import same
 from beehive.api.waits import WaitCode, WaitStatus, wait_of
-from beehive.api.warnings import listed
 from beehive.environment import parse_time, rfc3339
+from beehive.text import listed
 from modules.rollout.plan import decisions, earlier_series
 from modules.rollout.plan.allocation import Share
 from modules.rollout.plan.classify import Snapshot

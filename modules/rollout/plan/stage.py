@@ -12,8 +12,8 @@ from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.rollout_reasons import RolloutReason
 from beehive.api.version import canonical
 from beehive.api.waits import WaitCode, WaitStatus, wait_of
-from beehive.api.warnings import listed
 from beehive.environment import rfc3339
+from beehive.text import listed
 from modules.rollout.plan import repairs, soak
 from modules.rollout.plan.allocation import Share, choose, count_vacated
 from modules.rollout.plan.claims import explain_conflict

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.copies import is_copy
+from beehive.api.host_warnings import host_warnings, selector_warnings
 from beehive.api.inventory import INVENTORY, encoded, inventory_of
 from beehive.api.kinds import kind_of, reference
 from beehive.api.limits import MAX_CONCURRENCY
@@ -26,7 +27,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems
-from beehive.api.warnings import host_warnings, selector_warnings, spec_warnings
+from beehive.api.warnings import spec_warnings
 from beehive.api.work import ConfigUpdate, summary_of, work_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from beehive.api.host_warnings import ownership_warning
 from beehive.api.inventory import (
     AGENT_TARGET,
     HEALTHY,
@@ -15,7 +16,6 @@ from beehive.api.kinds import KINDS
 from beehive.api.node import HISTORY, Node
 from beehive.api.nodeupgradejob import SKIPPED
 from beehive.api.version import is_newer, same
-from beehive.api.warnings import ownership_warning
 from beehive.environment import rfc3339
 from beehive_cli.console.node.summary import HealthSummary, JobEntry, NodeSummary, RevocationSummary
 from beehive_cli.console.output import parse_time, relative, since, table, until, wrapped

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api import noderollout as api
+from beehive.api.host_warnings import host_warnings
 from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import Node, is_ready
 from beehive.api.noderollout import NodeRollout, Stage
@@ -19,7 +20,6 @@ from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.waits import line_of
-from beehive.api.warnings import host_warnings
 from beehive.environment import rfc3339
 from beehive.text import some
 from beehive_cli.console.job.plan_fleet import absence

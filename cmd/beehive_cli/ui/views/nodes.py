@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
+from beehive.api.host_warnings import ownership_warning
 from beehive.api.inventory import Inventory, inventory_of
 from beehive.api.kinds import reference
-from beehive.api.warnings import ownership_warning
 from beehive_cli.console.node import render
 from beehive_cli.console.node.summary import entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot

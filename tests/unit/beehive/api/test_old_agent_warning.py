@@ -2,9 +2,9 @@
 
 import pytest
 
+from beehive.api.host_warnings import host_warnings
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.nodeupgradejob import Rollback
-from beehive.api.warnings import host_warnings
 from beehive.api.work import ConfigUpdate, Reboot, TaskJobSpec
 from tests.support.fakes.jobs import a_job, a_node
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from beehive.api.host_warnings import selector_warnings
 from beehive.api.node import EDGE_LABEL
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, SelectorRequirement
-from beehive.api.warnings import selector_warnings
 from beehive_cli.console.job.explain import reasons
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import ControllerHarness

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.host_warnings import host_warnings
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.kubeadm import drain_of
 from beehive.api.node import CONTROL_PLANE_LABEL, NodeCondition
 from beehive.api.nodeupgradejob import Drain, Rollback, Verification
-from beehive.api.warnings import host_warnings
 from beehive.messages.tasks import FEATURES
 from beehive_cli.console.job import rollback
 from beehive_cli.console.job.plan import lines, preview
