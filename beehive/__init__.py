@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from beehive.journal import Journal
     from beehive.message import Command, Draining, Envelope, Event, Lagged, ModuleFailed, Request
     from beehive.module import Endpoint, Module, ModuleSpec
-    from beehive.runtime import run
+    from beehive.runtime.process import run
 
 __all__ = [
     "BeehiveError",
@@ -61,7 +61,7 @@ _HOMES = (
     "beehive.journal",
     "beehive.config",
     "beehive.module",
-    "beehive.runtime",
+    "beehive.runtime.process",
 )
 
 compat.install()

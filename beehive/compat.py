@@ -19,10 +19,10 @@ MODULES: dict[str, str] = {
     "beehive.figures": "beehive.module_metrics",
     "beehive.seam": "beehive.error_boundary",
     "beehive.world": "beehive.environment",
-    "beehive.cycles": "beehive.gc_scheduler",
-    "beehive.record": "beehive.tracing",
+    "beehive.cycles": "beehive.runtime.gc_scheduler",
+    "beehive.record": "beehive.runtime.tracing",
     "beehive.local": "beehive.unix_socket",
-    "beehive.notify": "beehive.sd_notify",
+    "beehive.notify": "beehive.runtime.sd_notify",
     "beehive.api.changes": "beehive.api.immutability",
     "beehive.api.structural": "beehive.api.openapi",
     "beehive.messages.objects": "beehive.messages.kubernetes",
@@ -51,7 +51,7 @@ _REMARK_PREFIXES = """
 _REMARK_READERS = ("DATA_WARNINGS", "find_remarks", "find_unverified", "find_warnings")
 
 NAMES: dict[str, dict[str, str]] = {
-    "beehive.admin": {"Asked": "AdminRequest"},
+    "beehive.runtime.admin": {"Asked": "AdminRequest"},
     "beehive.api.convert": {"MOST_ANNOTATIONS": "MAX_ANNOTATIONS_SIZE"},
     "beehive.api.convert_entry": {"entry_shown": "project_entry", "entry_taken": "apply_entry"},
     "beehive.api.convert_status": {"Halves": "SplitStatus", "shown": "project_status", "taken": "apply_status"},
@@ -84,7 +84,7 @@ NAMES: dict[str, dict[str, str]] = {
     "beehive.api.tolerance": {"Tolerance.most": "max_failures"},
     "beehive.bus": {"Questions": "PendingRequests", "Bus.questions": "pending_requests"},
     "beehive.config": {"Judged": "SelfValidating"},
-    "beehive.endpoint": {
+    "beehive.bus.endpoint": {
         "Endpoint.last_sign": "last_progress",
         "Endpoint.may_hear": "has_publisher",
         "Endpoint.readied": "ready_event",
@@ -105,8 +105,8 @@ NAMES: dict[str, dict[str, str]] = {
         "PeerFailed": "PeerFailedError",
     },
     "beehive.files": {"Files.beside": "replace_with"},
-    "beehive.gc_scheduler": {"Cycles": "GcScheduler"},
-    "beehive.inbox": {
+    "beehive.runtime.gc_scheduler": {"Cycles": "GcScheduler"},
+    "beehive.bus.inbox": {
         "Inbox.in_hand": "current",
         "Inbox.drop_in_hand": "drop_current",
         "Inbox.let_go": "clear_current",
@@ -144,24 +144,24 @@ NAMES: dict[str, dict[str, str]] = {
     "beehive.messages.wire.decode": {"MOST_RESULTS": "MAX_RESULTS"},
     "beehive.messages.wire.frame": {"MOST_BYTES": "MAX_BYTES", "MOST_SAID_BACK": "MAX_ECHOED"},
     "beehive.messages.wire.http_reports": {"verdict": "upgrade_result"},
-    "beehive.metrics": {"KERNEL": "CORE_METRICS"},
+    "beehive.runtime.metrics": {"KERNEL": "CORE_METRICS"},
     "beehive.module_metrics": {
         "Figures": "ModuleMetrics",
         "CERTIFICATE_ENDS": "CERTIFICATE_EXPIRY",
         "Spread": "beehive.compat:Spread",
         "ModuleMetrics.spreads": "beehive.compat:spreads",
     },
-    "beehive.restart": {"Again": "Restart"},
-    "beehive.router": {"complaints": "routing_errors", "KERNELS_OWN": "CORE_EVENTS"},
-    "beehive.sd_notify": {"ServiceManager.say": "notify", "ServiceManager.every": "keepalive_interval"},
+    "beehive.runtime.restart": {"Again": "Restart"},
+    "beehive.bus.router": {"complaints": "routing_errors", "KERNELS_OWN": "CORE_EVENTS"},
+    "beehive.runtime.sd_notify": {"ServiceManager.say": "notify", "ServiceManager.every": "keepalive_interval"},
     "beehive.settings": {"Reader.complain": "add_problem", "Duration.spoken": "formatted"},
-    "beehive.signals": {"LastResort": "ForcedExit", "ForcedExit.called_off": "cancel"},
-    "beehive.supervisor": {
+    "beehive.runtime.signals": {"LastResort": "ForcedExit", "ForcedExit.called_off": "cancel"},
+    "beehive.runtime.supervisor": {
         "Keeper": "ModuleRunner",
         "Supervisor.keepers": "runners",
         "Supervisor.world": "environment",
     },
-    "beehive.tracing": {
+    "beehive.runtime.tracing": {
         "Record": "TraceBuffer",
         "TraceBuffer.story": "format_trace",
         "story": "format_trace",
@@ -169,7 +169,7 @@ NAMES: dict[str, dict[str, str]] = {
         "told": "format_body",
     },
     "beehive.unix_socket": {"LONGEST": "MAX_RESPONSE_BYTES"},
-    "beehive.watchdog": {"Ages.mark": "sample"},
+    "beehive.runtime.watchdog": {"Ages.mark": "sample"},
 }
 """Current module -> old name -> current name. A dotted name is a member of a class; `module:name` has moved."""
 

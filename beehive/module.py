@@ -5,10 +5,10 @@ from typing import Any, Protocol, runtime_checkable
 
 from msgspec import Struct
 
-from beehive.endpoint import Endpoint, Sender
+from beehive.bus.endpoint import Endpoint, Sender
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.journal import Journal
-from beehive.router import Kinds
 
 __all__ = ["Claiming", "Drainable", "Endpoint", "Factory", "Make", "Module", "ModuleSpec", "Sender"]
 

@@ -11,9 +11,9 @@ import anyio
 import janus
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.message import Command, Envelope, Event, Request
 from beehive.module import Endpoint
-from beehive.router import Declaration
 
 CAPACITY = 1024
 CALLERS = 64

@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Callable
 
 from beehive.bus import Bus
+from beehive.bus.inbox import fail
+from beehive.bus.router import Declaration
 from beehive.errors import PeerFailedError, RequestTimeoutError
-from beehive.inbox import fail
 from beehive.module import Endpoint
-from beehive.router import Declaration
 from benchmarks.bus_cases import CALLERS, CAPACITY, DO, Do, Double, pair
 
 

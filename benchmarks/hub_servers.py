@@ -19,9 +19,9 @@ import uvloop
 from picows import WSFrame, WSListener, WSMsgType, WSTransport, ws_create_server
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.config import Duration
 from beehive.environment import Environment
-from beehive.gc_scheduler import GcScheduler
 from beehive.journal import Journal
 from beehive.message import Lagged
 from beehive.messages import wire
@@ -38,7 +38,7 @@ from beehive.messages.kubernetes import (
 )
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
-from beehive.router import Declaration
+from beehive.runtime.gc_scheduler import GcScheduler
 from benchmarks.hub_plain import Aiohttp, Websockets
 from benchmarks.hub_task import TASK
 from modules.cloudhub import tls

@@ -17,7 +17,7 @@ from types import CodeType
 from typing import Any
 
 from beehive.api import inventory
-from beehive.inbox import Inbox
+from beehive.bus.inbox import Inbox
 from beehive_cli import main as beehive
 from beehive_cli.demo.children import Child
 from benchmarks import fleet, wave

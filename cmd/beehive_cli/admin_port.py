@@ -5,10 +5,10 @@ from pathlib import Path
 import yaml
 from msgspec.structs import replace
 
-from beehive import runtime
 from beehive.config import Source, load, where
 from beehive.errors import ConfigError
 from beehive.files import read_bytes
+from beehive.runtime import process
 from modules.upgrader.config import Config, Target
 
 ALTERNATE_PORT = 10360
@@ -21,7 +21,7 @@ def avoiding_edgecore(source: Source) -> Source:
 
     EdgeCore's configuration decides, not whether the port is free: at boot the agent may be the first to bind it.
     """
-    if where({"runtime": runtime.Config}, source, _SETTING) != "default":
+    if where({"runtime": process.Config}, source, _SETTING) != "default":
         return source
     # Only the section `upgrader` is loaded, so the flags and variables of other sections would be reported as unknown.
     flags = {path: value for path, value in source.flags.items() if path.startswith("upgrader.")}
@@ -37,7 +37,7 @@ def avoiding_edgecore(source: Source) -> Source:
         _claimed_port(Path(config.root, path.lstrip("/")), is_edgecore=path == standard)
         for path in {standard, config.target.config or standard}
     }
-    if runtime.AdminConfig().port not in claimed:
+    if process.AdminConfig().port not in claimed:
         return source
     return replace(source, flags={**source.flags, _SETTING: str(ALTERNATE_PORT)})
 

@@ -6,7 +6,7 @@ import click
 
 from beehive.config import load
 from beehive.errors import ConfigError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli import doctor_output, edge_local
 from beehive_cli.console.doctor.findings import Check
 from beehive_cli.serve import read, warnings

@@ -12,7 +12,7 @@ import msgspec
 from beehive.api.kinds import OPTIONAL_KINDS, find_kind
 from beehive.config import Duration, former_paths, load
 from beehive.errors import ConfigError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli import edition
 from beehive_cli.console.output import serialized
 from beehive_cli.console.routes import mermaid, table

@@ -9,10 +9,10 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from beehive import runtime
 from beehive.config import Source, load, read_source, with_ambiguous, without_invalid
 from beehive.errors import BeehiveError
 from beehive.module import ModuleSpec
+from beehive.runtime import process
 from beehive_cli.admin_port import avoiding_edgecore
 from beehive_cli.unused_settings import unread_files, unused_settings
 from modules.digests.config import with_mirror_layout
@@ -32,13 +32,13 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     source = Source() if file is None else read_source(Path(file))
     source = replace(source, name="the configuration" if file is None else file, environment=os.environ, flags=flags)
-    source = with_ambiguous(without_invalid(runtime.sections(MODULES), source))
+    source = with_ambiguous(without_invalid(process.sections(MODULES), source))
     return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
 
 
 def load_settings(file: str | None, flags: Mapping[str, str]) -> dict[str, Any]:
     """Return every module's settings. Raise ConfigError."""
-    return load(runtime.sections(MODULES), read(file, flags))
+    return load(process.sections(MODULES), read(file, flags))
 
 
 def warnings(file: str | None, source: Source, settings: dict[str, Any], *, on_host: bool = True) -> list[str]:
@@ -65,4 +65,4 @@ def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, 
             logging.getLogger("beehive.config").warning("%s", line)
         return arranged(settings, source.invalid)
 
-    runtime.run(MODULES, mode, source, only, trace=trace, arrange=arrange)
+    process.run(MODULES, mode, source, only, trace=trace, arrange=arrange)

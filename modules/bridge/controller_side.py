@@ -12,6 +12,7 @@ from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged, Request
@@ -34,7 +35,6 @@ from beehive.messages.kubernetes import LeadershipChanged, ListNodes, RecordEven
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import Labels, ModuleMetrics
-from beehive.router import Kinds
 from modules.bridge import codec, metrics
 from modules.bridge.access import Access
 from modules.bridge.codec import Header

@@ -13,9 +13,10 @@ import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
+from beehive.bus.inbox import fail
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem
-from beehive.inbox import fail
 from beehive.message import Command, Envelope, Lagged, ModuleFailed
 from beehive.messages.fleet import (
     InventoryReported,
@@ -40,7 +41,6 @@ from beehive.messages.hubs import (
 from beehive.messages.kubernetes import RecordEvent, SecretChanged
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.bridge import codec, metrics
 from modules.bridge.config import Config
 from modules.bridge.connection import Connection

@@ -2,9 +2,10 @@
 
 import anyio
 
+from beehive.bus.inbox import fail
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
-from beehive.inbox import fail
 from beehive.message import Envelope, Lagged
 from beehive.messages.hubs import ListGrants, NodeExists
 from beehive.messages.kubernetes import (
@@ -18,7 +19,6 @@ from beehive.messages.kubernetes import (
 )
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.cloudhub import metrics
 from modules.cloudhub.config import Config
 from modules.cloudhub.mirror.grants import JobGrants, encoded

@@ -9,6 +9,7 @@ from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError, UnavailableError
 from beehive.journal import Journal
@@ -40,7 +41,6 @@ from beehive.messages.kubernetes import (
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
-from beehive.router import Kinds
 from modules.clients.net.fleet_return import FleetReturn
 from modules.cloudhub import metrics
 from modules.cloudhub.cert_store import CertStore

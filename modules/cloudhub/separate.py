@@ -6,6 +6,7 @@ import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
+from beehive.bus.router import Kinds
 from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
 from beehive.message import Envelope, Lagged
 from beehive.messages.accounts import ReviewPodToken
@@ -33,7 +34,6 @@ from beehive.messages.hubs import (
 )
 from beehive.messages.kubernetes import GetSecret, PatchObject, PutSecret, RecordEvent, SecretChanged
 from beehive.module import Endpoint
-from beehive.router import Kinds
 from modules.cloudhub.listener import Listener
 from modules.cloudhub.mirror.grants import ControllerGrants, GrantSource
 from modules.cloudhub.module import CloudHub, Running

@@ -7,12 +7,12 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.api.version import image_tag
+from beehive.bus.inbox import fail
+from beehive.bus.router import Kinds
 from beehive.errors import RejectedError, UnavailableError
-from beehive.inbox import fail
 from beehive.message import Envelope
 from beehive.messages.images import DigestsResult, ListTags, LookUpDigests, NoDigests, NoTags, Tags
 from beehive.module import Endpoint
-from beehive.router import Kinds
 from modules.clients.oci.layout import Layout
 from modules.clients.oci.reference import content_digest, parse_repository, spellings
 from modules.clients.oci.registry import ImageNotFoundError, RateLimitedError

@@ -8,9 +8,9 @@ from anyio.abc import TaskGroup
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, KIND, NodeUpgradeJob
+from beehive.bus.inbox import fail
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from beehive.inbox import fail
 from beehive.message import Envelope, Event
 from beehive.messages.accounts import ReviewPodToken
 from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion

@@ -14,6 +14,7 @@ from beehive.api.attention.model import PATIENCE
 from beehive.api.identities import Identities, identity_on
 from beehive.api.inventory import is_connected
 from beehive.api.node import Node
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
@@ -45,7 +46,6 @@ from beehive.messages.kubernetes import (
 )
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
-from beehive.router import Kinds
 from modules.inventory.changes import (
     NO_ROOM,
     REJECTED,

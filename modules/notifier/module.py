@@ -13,6 +13,7 @@ from beehive.api.attention.jobs import is_orphan
 from beehive.api.attention.model import NODE, STATED, WITHOUT_OBJECT, Unreadable
 from beehive.api.etcd import EtcdState
 from beehive.api.nodeupgradejob import KIND
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
 from beehive.message import Lagged, Message
@@ -38,7 +39,6 @@ from beehive.messages.reboot_policies import (
 from beehive.messages.rollouts import ListRollouts, PutRolloutStatus, Rollouts, RolloutsChanged
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.notifier import marks, metrics, notices, receivers
 from modules.notifier.config import Config
 from modules.notifier.ended_jobs import EndedJobs

@@ -7,6 +7,7 @@ from beehive.api import noderebootpolicy as api
 from beehive.api.attention.policies import share_nodes
 from beehive.api.copies import ORIGINAL_UID
 from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
@@ -36,7 +37,6 @@ from beehive.messages.reboot_policies import ListRebootPolicies, PutRebootPolicy
 from beehive.messages.rollouts import CreateJob, ListRollouts, RolloutsChanged
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.rebootpolicy import metrics
 from modules.rebootpolicy.plan import Decision, decide
 from modules.rebootpolicy.records import Observed

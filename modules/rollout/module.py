@@ -15,9 +15,10 @@ import anyio
 from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
 from beehive.backoff import doubling
+from beehive.bus.inbox import fail
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from beehive.inbox import fail
 from beehive.message import Envelope, Lagged, Message
 from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged, SendToNode
 from beehive.messages.images import ListTags, LookUpDigests
@@ -40,7 +41,6 @@ from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, 
 from beehive.messages.workloads import QueryResult, RunQuery
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.rollout import channels, prometheus
 from modules.rollout import metrics as declared
 from modules.rollout.checks import Checks, Query

@@ -2,6 +2,7 @@
 
 import ast
 import configparser
+import pkgutil
 import re
 from importlib.metadata import distributions
 from pathlib import Path
@@ -60,11 +61,12 @@ def test_import_contract_covers_all_core_files() -> None:
     contracts = configparser.ConfigParser()
     contracts.read(TOP / ".importlinter")
     listed = contracts["importlinter:contract:core"]["source_modules"].split()
-    assert set(listed) == {f"beehive.{path.stem}" for path in (TOP / "beehive").glob("*.py") if path.stem != "__init__"}
+    parts = {f"beehive.{part.name}" for part in pkgutil.iter_modules([TOP / "beehive"])}
+    assert set(listed) == parts - {"beehive.api", "beehive.messages"}
 
 
 ALLOWED_BREADTH = {
-    "beehive/supervisor.py": "the supervisor",
+    "beehive/runtime/supervisor.py": "the supervisor",
     "modules/upgrader/attempt/executor.py": "keadm",
     "cmd/beehive_cli/errors.py": "the CLI prints a message instead of a traceback",
     "modules/cloudhub": "error boundaries around one request or message",

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 
 from beehive.config import Source, environment_names, former_paths, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 from tests.support.tools.source_tree import SOURCE, TOP, relative, tracked
 

@@ -13,8 +13,8 @@ import yaml
 from beehive.api.crd import crd
 from beehive.api.reasons import REASONS
 from beehive.config import environment_names
-from beehive.metrics import KERNEL
-from beehive.runtime import sections
+from beehive.runtime.metrics import KERNEL
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 from tests.compat.internals import internal
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from beehive.config import Duration, Source, former_paths, load, where
 from beehive.errors import ConfigError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.demo import run as demo
 from beehive_cli.root import beehive
 from modules.edgehub.config import Config as EdgehubConfig

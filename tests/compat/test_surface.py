@@ -8,7 +8,7 @@ import yaml
 from beehive.api import limits
 from beehive.api.version import is_newer
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 from tests import VERSION
 from tests.compat import python_api, surface

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from beehive.bus.router import CORE_EVENTS, Declaration, routes
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Command, Event, Message, Request
 from beehive.module import ModuleSpec
-from beehive.router import CORE_EVENTS, Declaration, routes
-from beehive.runtime import chosen, declarations
+from beehive.runtime.process import chosen, declarations
 from beehive_cli.console.output import column_width
 
 

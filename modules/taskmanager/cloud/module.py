@@ -10,6 +10,7 @@ from typing import cast, get_args
 
 import anyio
 
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
 from beehive.messages.apiserver import CloudCoreDetected
@@ -44,7 +45,6 @@ from beehive.messages.kubernetes import (
 from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from beehive.router import Kinds
 from modules.taskmanager.cloud.features.table import FEATURES
 from modules.taskmanager.cloud.metrics import ALL, INITIAL_SERIES
 from modules.taskmanager.cloud.reconciler import Reconciler

@@ -17,7 +17,7 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import ConfirmationGiven, RunStep, StepDone, StepProgress, WatchStep
-from beehive.observe import describe
+from beehive.runtime.observe import describe
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.deferral import RETRY_SECONDS, DeferredError

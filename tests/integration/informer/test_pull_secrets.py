@@ -5,7 +5,7 @@ import json
 
 from beehive.environment import Environment
 from beehive.messages.logins import ReadLogins
-from beehive.tracing import format_body
+from beehive.runtime.tracing import format_body
 from modules.informer import Config
 from modules.informer.module import Informer
 from tests.support.fakes.peers import alone

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 from shipping.manifests import render
 from tests import TOP

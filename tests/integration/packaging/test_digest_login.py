@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from beehive.config import Source, load
 from beehive.messages.images import Digests, LookUpDigests
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.digests.module import DigestsModule
 from modules.registry import MODULES
 from shipping.manifests import render

@@ -13,7 +13,7 @@ from cryptography import x509
 
 from beehive.api.crd import crd
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.demo.cloud import Cloud
 from modules.cloudhub.config import Mirror
 from modules.etcdmanager.config import effective

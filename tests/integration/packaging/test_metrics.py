@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 import yaml
 
-from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import Metric
+from beehive.runtime.metrics import CORE_METRICS
 from beehive_cli.demo.cluster import running
 from beehive_cli.demo.runner import ScenarioRunner
 from beehive_cli.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario

@@ -17,7 +17,7 @@ def test_collections_are_scheduled_with_its_collector(tmp_path):
         "pytest",
         "-q",
         f"--basetemp={tmp_path}",
-        "tests/unit/beehive/test_gc_scheduler.py",
+        "tests/unit/beehive/runtime/test_gc_scheduler.py",
     ]
     environment = os.environ | {"PYTHONPATH": f"{TOP}:{TOP / 'cmd'}"}
 

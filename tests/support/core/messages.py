@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.message import Command, Envelope, Event, Lagged, Request
 from beehive.module import Endpoint
-from beehive.router import Declaration
 
 
 class Do(Command, frozen=True, kw_only=True, gc=False, tag="talk.do"):

@@ -15,13 +15,13 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive import runtime
+from beehive.bus.router import Kinds
 from beehive.config import Source
 from beehive.environment import Environment
 from beehive.errors import EXIT_RUNTIME, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.module import Endpoint, Module, ModuleSpec
-from beehive.router import Kinds
+from beehive.runtime import process
 
 
 class Settings(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -126,7 +126,7 @@ def main(kind: str, mode: str, directory: str) -> None:
         "runtime.blockedAfter": "200ms" if kind == "blocking" else "60s",
     }  # fmt: skip
     try:
-        runtime.run((spec,), mode, Source(flags=flags), exit_timeout=0.3)
+        process.run((spec,), mode, Source(flags=flags), exit_timeout=0.3)
     except RuntimeFailedError as failure:
         print(failure, file=sys.stderr)
         sys.exit(EXIT_RUNTIME)

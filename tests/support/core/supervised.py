@@ -5,11 +5,11 @@ from collections.abc import Callable
 from typing import Any, ClassVar
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration, Kinds
 from beehive.message import Envelope, Message
 from beehive.module import Endpoint
-from beehive.restart import Policy
-from beehive.router import Declaration, Kinds
-from beehive.supervisor import Supervisor
+from beehive.runtime.restart import Policy
+from beehive.runtime.supervisor import Supervisor
 from tests.support.core.messages import Do, Double
 from tests.support.fakes.virtual_time import virtual_environment
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 from beehive.api.reasons import REASONS
 from beehive.api.remarks.codes import RemarkCode
-from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
-from beehive.runtime import sections
+from beehive.runtime.metrics import CORE_METRICS
+from beehive.runtime.process import sections
 from beehive_cli.console import routes
 from tests.support.docgen import (
     chart,

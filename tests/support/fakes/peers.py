@@ -15,10 +15,10 @@ from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration, Kinds, routing_errors
 from beehive.environment import Environment
 from beehive.message import Command, Envelope, Event, Lagged, Message, Request
 from beehive.module import Endpoint, Module
-from beehive.router import Declaration, Kinds, routing_errors
 
 M = TypeVar("M", bound=Message)
 R = TypeVar("R")

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
+from beehive.bus.trace import Tracer
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Envelope
 from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint, Module
-from beehive.router import Declaration
-from beehive.trace import Tracer
 from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig, EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager

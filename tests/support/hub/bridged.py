@@ -6,13 +6,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from beehive import runtime
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Lagged, Request
 from beehive.module import Endpoint, ModuleSpec
-from beehive.router import Declaration
+from beehive.runtime import process as runtime
 from modules import bridge, cloudhub
 from modules.registry import arranged
 from tests.support.fakes.peers import Peers

@@ -5,10 +5,10 @@ from typing import Any
 
 from beehive.api.identities import Identities
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.environment import Environment
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline
 from beehive.module import Endpoint
-from beehive.router import Declaration
 from modules.cloudhub.node_registry import NodeRegistry, RateLimit
 from modules.cloudhub.sessions import Sessions
 

@@ -10,6 +10,7 @@ import msgspec
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import CORDON, HISTORY, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.bus.router import Kinds
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
 from beehive.message import Request
@@ -45,7 +46,6 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
-from beehive.router import Kinds
 from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD

@@ -6,7 +6,7 @@ import pytest
 
 from beehive.config import load, read_source, text_of, where
 from beehive.errors import ConfigError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.root import run
 from modules.registry import MODULES
 from modules.upgrader.keadm import cli

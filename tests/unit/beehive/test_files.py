@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from beehive import runtime
 from beehive.config import Source
 from beehive.files import read_bytes, read_text
 from beehive.journal import Journal
+from beehive.runtime import process
 from modules.edgehub import identity, join
 
 
@@ -40,7 +40,7 @@ def kept(directory: Path) -> None:
 
 
 def begun(directory: Path) -> None:
-    runtime._make_usable(directory, (), Source())
+    process._make_usable(directory, (), Source())
 
 
 @pytest.mark.parametrize("act", [stored, asked, kept, begun])

@@ -3,9 +3,9 @@
 from typing import Any, ClassVar
 
 from beehive.environment import Environment
-from beehive.metrics import exposition
 from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Metric, ModuleMetrics
-from beehive.supervisor import Supervisor
+from beehive.runtime.metrics import exposition
+from beehive.runtime.supervisor import Supervisor
 from tests.support.core.messages import pair
 
 JOBS = Metric("beehive_some_jobs", GAUGE, "Jobs", ("phase",))

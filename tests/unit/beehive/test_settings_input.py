@@ -4,7 +4,7 @@ import pytest
 
 from beehive.config import Duration, Source, load, read_file
 from beehive.errors import ConfigError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 
 

@@ -34,6 +34,13 @@ def test_job_list_imports_no_models_and_leaves_the_library_whole(tmp_path, monke
     assert "connection refused" in done.stderr
     imported = set(done.stdout.split())
     assert "kubernetes_asyncio.config.kube_config" in imported
-    assert not imported & {"kubernetes_asyncio.client.models", "urllib3", "rich", "beehive.admin", "httpx", "grpc"}
+    assert not imported & {
+        "kubernetes_asyncio.client.models",
+        "urllib3",
+        "rich",
+        "beehive.runtime.admin",
+        "httpx",
+        "grpc",
+    }
     assert "modules.registry" not in imported
     assert not imported & {"beehive_cli.console.job.logs", "beehive_cli.console.job.rollback"}

@@ -312,9 +312,9 @@ def test_read_only_disk_is_no_wrong_setting(returns_after, tmp_path, capsys, mon
 
     monkeypatch.setattr(os, "access", lambda *_: not is_read_only())
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY * is_read_only()))
-    monkeypatch.setattr("beehive.runtime.time", SimpleNamespace(sleep=waits.append))
-    monkeypatch.setattr("beehive.runtime.Process.run", start)
-    monkeypatch.setattr("beehive.runtime.set_up", lambda *_: None)
+    monkeypatch.setattr("beehive.runtime.process.time", SimpleNamespace(sleep=waits.append))
+    monkeypatch.setattr("beehive.runtime.process.Process.run", start)
+    monkeypatch.setattr("beehive.runtime.process.set_up", lambda *_: None)
 
     code = run(["--mode", "edge", "--set", f"runtime.data={tmp_path}", "--set", f"upgrader.root={tmp_path}"])
 

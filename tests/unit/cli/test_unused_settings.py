@@ -7,7 +7,7 @@ import yaml
 
 from beehive.config import load
 from beehive.environment import Environment
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli import serve
 from beehive_cli.root import run
 from modules.registry import MODULES

@@ -10,7 +10,7 @@ import yaml
 from beehive.api.node import Node
 from beehive.config import Source, load, with_ambiguous
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.console.doctor import conflicts, dry_runs, fleet, hub, installation, kubeedge, permissions, unattended
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding

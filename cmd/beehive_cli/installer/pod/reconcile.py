@@ -12,7 +12,7 @@ from typing import Any
 
 from beehive.config import Source, load
 from beehive.errors import BeehiveError, ConfigError, RejectedError, UnavailableError
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.installer import host
 from beehive_cli.installer.host import print_progress, systemctl
 from beehive_cli.installer.install import enable_targets, place_files, start_agent

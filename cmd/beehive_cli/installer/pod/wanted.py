@@ -15,7 +15,7 @@ from beehive import documents
 from beehive.config import Source, load, read_source, without_invalid
 from beehive.errors import RejectedError
 from beehive.files import read_bytes, read_text
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.installer.install import PLACEHOLDER, unit_files
 from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import Package

@@ -7,9 +7,9 @@ from typing import ClassVar, TypeAlias, TypeVar
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.bus.router import Kinds
 from beehive.messages.kubernetes import Rejected
 from beehive.messages.tasks import LeaseRequest, PrefetchReport, StartTask, TaskReport
-from beehive.router import Kinds
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.rules.model import End, Plan, Start, Wait
 from modules.taskmanager.cloud.rules.ownership import Owner

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from beehive.api.reasons import NONE, OTHER, REASONS, ReasonCode, bounded
-from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
+from beehive.runtime.metrics import CORE_METRICS
 from modules.registry import MODULES
 from modules.taskmanager import codes
 from tests import TOP

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 from msgspec.inspect import is_struct_type
 
-from beehive.metrics import CORE_METRICS
-from beehive.runtime import sections
+from beehive.runtime.metrics import CORE_METRICS
+from beehive.runtime.process import sections
 from beehive_cli.root import beehive
 from modules.registry import MODULES
 from tests import TOP

@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from beehive_cli.console.doctor import unattended
 from beehive_cli.console.doctor.cluster import Cluster
 from beehive_cli.console.doctor.examine import _adopt_settings

@@ -16,13 +16,13 @@ import msgspec
 import pytest
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.config import Duration
 from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.messages.attempts import Attempts, CurrentAttempt, ListAttempts
 from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirmation, HostState, LogLines, ReadLogs
 from beehive.messages.uplink import Link, LinkState
 from beehive.module import Endpoint
-from beehive.router import Declaration
 from beehive.unix_socket import Peer, ask, listen
 from modules.clients.net.transports import abort
 from modules.control.access import is_authorized

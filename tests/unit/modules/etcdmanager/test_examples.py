@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS, OWN_NAME
 from modules.registry import MODULES

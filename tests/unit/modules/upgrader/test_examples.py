@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from beehive.config import Source, load
-from beehive.runtime import sections
+from beehive.runtime.process import sections
 from modules.registry import MODULES
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.targets import Targets

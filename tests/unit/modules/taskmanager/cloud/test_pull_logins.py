@@ -6,7 +6,7 @@ from beehive.api.kinds import PULLS, decode_spec, nest_spec
 from beehive.messages.kubernetes import OtherJobChanged
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
 from beehive.messages.tasks import FEATURES, StartTask
-from beehive.tracing import format_body
+from beehive.runtime.tracing import format_body
 from modules.taskmanager.cloud.features.images.logins import REFRESH_SECONDS
 from tests.support.fakes.jobs import a_report
 from tests.support.taskmanager.controller import ControllerHarness

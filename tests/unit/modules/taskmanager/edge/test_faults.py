@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.journal import Journal
@@ -16,8 +17,7 @@ from beehive.messages.host import GetHostState, Inspect, ObservedState, RunStep,
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
-from beehive.router import Declaration
-from beehive.supervisor import Supervisor
+from beehive.runtime.supervisor import Supervisor
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.upgrader.agent import status

@@ -15,9 +15,9 @@ from typing import Any
 
 from msgspec import Struct
 
+from beehive.bus.trace import Watch
 from beehive.errors import InboxFullError, PeerFailedError, UndeliverableError
 from beehive.message import MISSING, Envelope, Lagged, kind
-from beehive.trace import Watch
 
 
 class Statistics(Struct, frozen=True):

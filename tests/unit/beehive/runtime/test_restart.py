@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.backoff import doubling, full_jitter
-from beehive.restart import GiveUp, Policy, Restart, decide
+from beehive.runtime.restart import GiveUp, Policy, Restart, decide
 
 
 @pytest.mark.parametrize(

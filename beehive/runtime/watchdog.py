@@ -14,9 +14,9 @@ from collections.abc import Iterator, Mapping
 from io import FileIO
 from types import FrameType
 
-from beehive.inbox import Inbox
-from beehive.sd_notify import ServiceManager
-from beehive.supervisor import Supervisor
+from beehive.bus.inbox import Inbox
+from beehive.runtime.sd_notify import ServiceManager
+from beehive.runtime.supervisor import Supervisor
 
 _CHECKS = 10
 """Checks per stall limit. A stall can start just after a check, so it is measured short by up to one interval."""

@@ -18,10 +18,10 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 from beehive import ports
 from beehive.errors import RuntimeFailedError
-from beehive.metrics import exposition
-from beehive.supervisor import Supervisor
-from beehive.tracing import Tracing, format_recent, format_trace
-from beehive.watchdog import Watchdog
+from beehive.runtime.metrics import exposition
+from beehive.runtime.supervisor import Supervisor
+from beehive.runtime.tracing import Tracing, format_recent, format_trace
+from beehive.runtime.watchdog import Watchdog
 
 _POLL_INTERVAL = 600.0
 """The server thread's poll interval in seconds. It can be long, because closing the socket wakes the thread."""

@@ -6,12 +6,12 @@ import pytest
 from msgspec import Struct
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.errors import RejectedError
 from beehive.message import Command, Envelope
 from beehive.module import Endpoint
-from beehive.observe import describe
-from beehive.router import Declaration
-from beehive.tracing import TraceBuffer, format_body
+from beehive.runtime.observe import describe
+from beehive.runtime.tracing import TraceBuffer, format_body
 from tests.support.core.messages import Do, Done, pair, settle
 
 pytestmark = pytest.mark.virtual_time

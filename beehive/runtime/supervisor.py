@@ -16,8 +16,8 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.message import Draining, ModuleFailed
 from beehive.module import Claiming, Drainable, Endpoint, Module
-from beehive.observe import LogObserver, Observer, describe
-from beehive.restart import GiveUp, Policy, decide
+from beehive.runtime.observe import LogObserver, Observer, describe
+from beehive.runtime.restart import GiveUp, Policy, decide
 
 _CANCEL_GRACE = 5.0
 """The maximum time, in seconds, that a cancelled module gets to finish before it is abandoned."""

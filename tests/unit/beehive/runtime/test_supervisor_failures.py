@@ -7,7 +7,7 @@ import pytest
 from beehive.errors import PeerFailedError, RuntimeFailedError
 from beehive.message import Envelope, ModuleFailed
 from beehive.module import Endpoint
-from beehive.restart import Policy
+from beehive.runtime.restart import Policy
 from tests.support.core.messages import Do, Double, settle
 from tests.support.core.supervised import Harness, Plain
 

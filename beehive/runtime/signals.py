@@ -11,7 +11,7 @@ from types import FrameType, TracebackType
 from typing import Any, Self
 
 from beehive.errors import EXIT_RUNTIME
-from beehive.observe import describe
+from beehive.runtime.observe import describe
 
 _log = logging.getLogger("beehive.runtime")
 

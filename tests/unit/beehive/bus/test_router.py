@@ -2,8 +2,8 @@
 
 import pytest
 
+from beehive.bus.router import Declaration, routes, routing_errors
 from beehive.message import Command, Event, Lagged, ModuleFailed, Request
-from beehive.router import Declaration, routes, routing_errors
 
 
 class Do(Command, frozen=True, kw_only=True, tag="router.do"):

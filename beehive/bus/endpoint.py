@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, Protocol, TypeVar, overload
 
 from beehive.bus import Bus
+from beehive.bus.inbox import Inbox, fail
 from beehive.environment import Environment
 from beehive.errors import UndeliverableError
-from beehive.inbox import Inbox, fail
 from beehive.message import Command, Envelope, Event, Message, Request
 
 C = TypeVar("C", bound=Command)
@@ -27,7 +27,7 @@ class Endpoint:
 
     `send`, `publish` and `ask` each have a fast path, which appends directly to the receiver's queue while that is
     shorter than `fast_path_limit`. The slow path handles everything else, such as a full inbox, a sleeping receiver or
-    a tracer. `beehive.inbox` explains the two.
+    a tracer. `beehive.bus.inbox` explains the two.
     """
 
     __slots__ = (

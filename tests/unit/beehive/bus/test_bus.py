@@ -7,7 +7,7 @@ import pytest
 
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged
-from beehive.tracing import TraceBuffer
+from beehive.runtime.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double, Undeclared, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time

@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from beehive.bus import Bus
-from beehive.endpoint import Endpoint
+from beehive.bus.endpoint import Endpoint
+from beehive.bus.router import Declaration, Kinds, routing_errors
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, RuntimeFailedError, UndeliverableError
 from beehive.message import Command, Message, Request
-from beehive.restart import Policy
-from beehive.router import Declaration, Kinds, routing_errors
-from beehive.supervisor import Supervisor
+from beehive.runtime.restart import Policy
+from beehive.runtime.supervisor import Supervisor
 from tests.support.core.supervised import RecordingObserver
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 

@@ -6,11 +6,11 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from beehive.bus.inbox import Inbox
+from beehive.bus.router import Declaration, Routes, routes
+from beehive.bus.trace import Tracer, Watch
 from beehive.errors import RequestTimeoutError
-from beehive.inbox import Inbox
 from beehive.message import Envelope, Message, kind
-from beehive.router import Declaration, Routes, routes
-from beehive.trace import Tracer, Watch
 
 _SCAN_INTERVAL = 2e-6
 """The minimum interval between timeout scans, in seconds per pending request: ten times what scanning one costs."""

@@ -9,10 +9,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from beehive.bus import Bus
-from beehive.endpoint import Endpoint
+from beehive.bus.endpoint import Endpoint
+from beehive.bus.router import Declaration
 from beehive.errors import InboxFullError, UndeliverableError
-from beehive.router import Declaration
-from beehive.tracing import TraceBuffer
+from beehive.runtime.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double, Undeclared, drain, pair, settle
 
 pytestmark = pytest.mark.virtual_time

@@ -16,13 +16,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from beehive.bus import Bus
+from beehive.bus.inbox import Inbox
+from beehive.bus.router import Declaration, Kinds
 from beehive.environment import Environment
-from beehive.inbox import Inbox
 from beehive.message import Envelope
 from beehive.module import Endpoint
-from beehive.router import Declaration, Kinds
-from beehive.supervisor import Supervisor
-from beehive.watchdog import Ages, Starved, Watchdog
+from beehive.runtime.supervisor import Supervisor
+from beehive.runtime.watchdog import Ages, Starved, Watchdog
 from tests.support.core.messages import Do
 from tests.support.core.supervised import RecordingObserver
 from tests.support.tools.waiting import until
@@ -113,7 +113,7 @@ async def test_blocking_module_and_location_are_reported(hold: Hold) -> None:
     stop.set()
     await running
     seconds, where = next((seconds, where) for module, seconds, where in blocks.blocks if module == "holder")
-    assert where.startswith("tests.unit.beehive.test_watchdog:")
+    assert where.startswith("tests.unit.beehive.runtime.test_watchdog:")
     assert f" in {'decodes' if hold is decodes else 'sleeps'}" in where.replace("<lambda>", "decodes")
     assert seconds >= 0.1
     assert watchdog.stalls == len(blocks.blocks)

@@ -18,23 +18,23 @@ from msgspec import Struct
 
 from beehive import config as configuration
 from beehive.bus import Bus
+from beehive.bus.router import Declaration, Kinds, routing_errors
 from beehive.config import Duration, Port
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem, RuntimeFailedError
 from beehive.files import Files
-from beehive.gc_scheduler import GcScheduler, limit_agents_garbage
 from beehive.journal import Journal, write_durably
 from beehive.log import set_up
 from beehive.module import Module, ModuleSpec
-from beehive.router import Declaration, Kinds, routing_errors
-from beehive.sd_notify import service_manager
-from beehive.signals import ForcedExit, StopOnSignal
-from beehive.supervisor import Supervisor
-from beehive.tracing import Tracing
-from beehive.watchdog import Watchdog
+from beehive.runtime.gc_scheduler import GcScheduler, limit_agents_garbage
+from beehive.runtime.sd_notify import service_manager
+from beehive.runtime.signals import ForcedExit, StopOnSignal
+from beehive.runtime.supervisor import Supervisor
+from beehive.runtime.tracing import Tracing
+from beehive.runtime.watchdog import Watchdog
 
 if TYPE_CHECKING:
-    from beehive.admin import Admin
+    from beehive.runtime.admin import Admin
 
 _DISK_FAULTS = (errno.EROFS, errno.ENOSPC, errno.EDQUOT, errno.EIO)
 _DISK_PATIENCE = 20
@@ -140,14 +140,14 @@ class Process:
             await self.supervisor.run(stop)
 
     def _open_admin(self, loop: asyncio.AbstractEventLoop, watchdog: Watchdog) -> "Admin":
-        from beehive.admin import Admin  # noqa: PLC0415 - commands import this file only for its settings
+        from beehive.runtime.admin import Admin  # noqa: PLC0415 - commands import this file only for its settings
 
         settings = self.settings.admin
         admin = Admin(self.supervisor, loop, settings.address, settings.port, self.tracing, watchdog)
         try:
             write_durably(self.data / "admin.address", f"{admin.address}\n".encode(), 0o644)
         except OSError as error:  # On a full disk, the process must still start, to report that.
-            logging.getLogger(__name__).warning("cannot write %s/admin.address: %s", self.data, error.strerror)
+            logging.getLogger("beehive.runtime").warning("cannot write %s/admin.address: %s", self.data, error.strerror)
         return admin
 
 
@@ -214,7 +214,7 @@ def _await_disk(data: Path) -> None:
         else:
             return
         if not waited:
-            logging.getLogger(__name__).error("%s", problem)
+            logging.getLogger("beehive.runtime").error("%s", problem)
         if waited == _DISK_PATIENCE:
             raise RuntimeFailedError(problem)
         time.sleep(1)

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from beehive.bus import Bus
-from beehive.endpoint import Endpoint, Sender
+from beehive.bus.endpoint import Endpoint, Sender
+from beehive.bus.router import Declaration
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Envelope, Lagged
-from beehive.router import Declaration
-from beehive.tracing import TraceBuffer
+from beehive.runtime.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double
 from tests.support.fakes.virtual_time import VirtualLoop
 

@@ -11,8 +11,8 @@ import pytest
 import uvloop
 
 from beehive.bus import PendingRequests
+from beehive.bus.inbox import fail
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError
-from beehive.inbox import fail
 from beehive.message import Envelope
 from benchmarks.bus_sizes import outcomes
 from tests.support.core.messages import Do, Done, Double, pair

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from beehive.bus import Bus
+from beehive.bus.router import Declaration
 from beehive.environment import Environment
 from beehive.errors import RequestTimeoutError
 from beehive.module import Endpoint
-from beehive.router import Declaration
-from beehive.tracing import TraceBuffer
+from beehive.runtime.tracing import TraceBuffer
 from tests.support.core.messages import Do, Done, Double
 from tests.support.fakes.simulation import JobSimulation
 from tests.support.scenarios.runner import ScenarioRunner

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.sd_notify import ServiceManager, service_manager
+from beehive.runtime.sd_notify import ServiceManager, service_manager
 from tests import TOP
 
 

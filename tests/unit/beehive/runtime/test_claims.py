@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
+from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem, RuntimeFailedError
 from beehive.module import Endpoint, Module, ModuleSpec
-from beehive.router import Kinds
-from beehive.runtime import AdminConfig, Config, Process
+from beehive.runtime.process import AdminConfig, Config, Process
 
 
 class Waits:

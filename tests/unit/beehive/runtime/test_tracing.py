@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from beehive import admin as admin_module
-from beehive.admin import Admin, AdminRequest
 from beehive.environment import Environment
 from beehive.module import Endpoint
-from beehive.supervisor import Supervisor
+from beehive.runtime import admin as admin_module
+from beehive.runtime.admin import Admin, AdminRequest
+from beehive.runtime.supervisor import Supervisor
 from tests.support.core.messages import Do, Double, drain, pair
 
 

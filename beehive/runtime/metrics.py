@@ -11,8 +11,8 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, HistogramSeries, Labels, Metric, ModuleMetrics, Values
-from beehive.supervisor import ModuleRunner, Supervisor
-from beehive.watchdog import Watchdog
+from beehive.runtime.supervisor import ModuleRunner, Supervisor
+from beehive.runtime.watchdog import Watchdog
 
 _MODULE = ("module",)
 _OF_MODULE: dict[Metric, Callable[[ModuleRunner], float]] = {

@@ -1,7 +1,7 @@
 """Receives the supervisor's rare events, such as failures and restarts, and logs them.
 
 Per-message information does not pass through here, because a callback would cost more than the message: tracers see
-messages (`beehive.tracing`), and metrics are read from the inboxes at scrape time (`beehive.metrics`).
+messages (`beehive.runtime.tracing`), and metrics are read from the inboxes at scrape time (`beehive.runtime.metrics`).
 """
 
 import logging

@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from beehive import admin as admin_module
-from beehive.admin import Admin
 from beehive.environment import Environment
 from beehive.errors import RuntimeFailedError
-from beehive.supervisor import Supervisor
+from beehive.runtime import admin as admin_module
+from beehive.runtime.admin import Admin
+from beehive.runtime.supervisor import Supervisor
 from tests.support.core.messages import Do, pair
 
 

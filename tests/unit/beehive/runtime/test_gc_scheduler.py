@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from beehive import gc_scheduler
 from beehive.bus import Bus
-from beehive.gc_scheduler import GcScheduler, is_due
+from beehive.bus.router import Declaration
 from beehive.message import Command, Envelope
-from beehive.router import Declaration
+from beehive.runtime import gc_scheduler
+from beehive.runtime.gc_scheduler import GcScheduler, is_due
 from tests.support.core.process import running
 from tests.support.tools.waiting import until
 
