@@ -23,8 +23,8 @@ MODULES: dict[str, str] = {
     "beehive.record": "beehive.runtime.tracing",
     "beehive.local": "beehive.unix_socket",
     "beehive.notify": "beehive.runtime.sd_notify",
-    "beehive.api.changes": "beehive.api.immutability",
-    "beehive.api.structural": "beehive.api.openapi",
+    "beehive.api.changes": "beehive.api.validation.immutability",
+    "beehive.api.structural": "beehive.api.crd.openapi",
     "beehive.messages.objects": "beehive.messages.kubernetes",
     "beehive.messages.wire.reading": "beehive.messages.wire.decode",
     "beehive.messages.wire.writing": "beehive.messages.wire.encode",
@@ -52,10 +52,14 @@ _REMARK_READERS = ("DATA_WARNINGS", "find_remarks", "find_unverified", "find_war
 
 NAMES: dict[str, dict[str, str]] = {
     "beehive.runtime.admin": {"Asked": "AdminRequest"},
-    "beehive.api.convert": {"MOST_ANNOTATIONS": "MAX_ANNOTATIONS_SIZE"},
-    "beehive.api.convert_entry": {"entry_shown": "project_entry", "entry_taken": "apply_entry"},
-    "beehive.api.convert_status": {"Halves": "SplitStatus", "shown": "project_status", "taken": "apply_status"},
-    "beehive.api.limits": {
+    "beehive.api.v1alpha1.convert": {"MOST_ANNOTATIONS": "MAX_ANNOTATIONS_SIZE"},
+    "beehive.api.v1alpha1.convert_entry": {"entry_shown": "project_entry", "entry_taken": "apply_entry"},
+    "beehive.api.v1alpha1.convert_status": {
+        "Halves": "SplitStatus",
+        "shown": "project_status",
+        "taken": "apply_status",
+    },
+    "beehive.api.values.limits": {
         "MOST_NODES": "MAX_NODES",
         "MOST_SECONDS": "MAX_SECONDS",
         "MOST_AT_ONCE": "MAX_CONCURRENCY",
@@ -74,14 +78,14 @@ NAMES: dict[str, dict[str, str]] = {
         "LONGEST_DIGEST": "MAX_DIGEST_LENGTH",
         "LONGEST_TOKEN": "MAX_TOKEN_LENGTH",
     },
-    "beehive.api.nodeupgradejob": {"MOST_NODES": "beehive.api.limits:MAX_NODES"},
-    "beehive.api.remarks": {
-        **{name: f"beehive.api.remarks.codes:RemarkCode.{name}.prefix" for name in _REMARK_PREFIXES.split()},
-        **{name: f"beehive.api.remarks.text:{name}" for name in _REMARK_READERS},
+    "beehive.api.objects.nodeupgradejob": {"MOST_NODES": "beehive.api.values.limits:MAX_NODES"},
+    "beehive.api.objects.remarks": {
+        **{name: f"beehive.api.objects.remarks.codes:RemarkCode.{name}.prefix" for name in _REMARK_PREFIXES.split()},
+        **{name: f"beehive.api.objects.remarks.text:{name}" for name in _REMARK_READERS},
     },
-    "beehive.api.size": {"beside": "base_size", "weight": "json_size", "LARGEST_OBJECT": "MAX_OBJECT_SIZE"},
-    "beehive.api.validate": {"shown": "printable"},
-    "beehive.api.tolerance": {"Tolerance.most": "max_failures"},
+    "beehive.api.validation.size": {"beside": "base_size", "weight": "json_size", "LARGEST_OBJECT": "MAX_OBJECT_SIZE"},
+    "beehive.api.validation.job_rules": {"shown": "printable"},
+    "beehive.api.values.tolerance": {"Tolerance.most": "max_failures"},
     "beehive.bus": {"Questions": "PendingRequests", "Bus.questions": "pending_requests"},
     "beehive.config": {"Judged": "SelfValidating"},
     "beehive.bus.endpoint": {

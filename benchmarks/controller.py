@@ -24,11 +24,11 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SUCCESSFUL, JobStatus, NodeEntry
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_records import JobRelease
+from beehive.api.nodes.rollout_records import JobRelease
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, SUCCESSFUL, JobStatus, NodeEntry
+from beehive.api.objects.reasons import ReasonCode
 from beehive.environment import rfc3339
 from beehive_cli.demo.children import wait_until
 from benchmarks import fleet, large_run

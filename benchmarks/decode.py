@@ -14,9 +14,9 @@ from typing import Any
 import msgspec
 from msgspec import Raw
 
-from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
 from benchmarks.measure import Case, interleaved, spread, table, write
 from modules.admission.conversion import convert_object
 from modules.admission.review import evaluate

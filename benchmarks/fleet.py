@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from beehive.api.installation import Installation
-from beehive.api.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.node import EDGE_LABEL, HISTORY
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import EDGE_LABEL, HISTORY
 from beehive.messages.tasks import FEATURES
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleets.scripted_agents import RolloutEnvironment

@@ -13,8 +13,8 @@ import msgspec
 import uvloop
 from msgspec.structs import replace
 
-from beehive.api.installation import SUCCEEDED
-from beehive.api.inventory import encoded
+from beehive.api.nodes.installed_release import SUCCEEDED
+from beehive.api.nodes.inventory import encoded
 from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages import wire

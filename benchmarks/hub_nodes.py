@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from picows import WSFrame, WSListener, WSMsgType, WSTransport, ws_connect
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
 from benchmarks.hub_servers import Keys

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from beehive.api.nodeupgradejob import FAILURE, UNKNOWN
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.nodeupgradejob import FAILURE, UNKNOWN
+from beehive.api.objects.reasons import ReasonCode
 from beehive_cli.demo.cloud import Cloud, reserved_port
 from benchmarks import fleet
 from benchmarks.measure import table

@@ -15,11 +15,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from beehive.api.crd import crd_yaml
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.limits import MAX_NODES
-from beehive.api.node import EDGE_LABEL
-from beehive.api.nodeupgradejob import API_VERSION, KIND
+from beehive.api.crd.upgrade_job_crd import crd_yaml
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import EDGE_LABEL
+from beehive.api.objects.nodeupgradejob import API_VERSION, KIND
+from beehive.api.values.limits import MAX_NODES
 from beehive_cli.console.job.client import JOBS, NODES
 from beehive_cli.demo.children import COMMAND
 from benchmarks.measure import Goal, ratio, spread, table, write

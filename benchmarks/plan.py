@@ -7,7 +7,7 @@ Each time is divided by that of a reference workload. The goal equals 100 ms on 
 import time
 from typing import Any
 
-from beehive.api.limits import MAX_NODES
+from beehive.api.values.limits import MAX_NODES
 from benchmarks.measure import spread, table, write
 from benchmarks.wave import outcome
 from tests.support.fakes.edges import names

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Any
 
-from beehive.api import inventory
+from beehive.api.nodes import inventory
 from beehive.bus.inbox import Inbox
 from beehive_cli import main as beehive
 from beehive_cli.demo.children import Child

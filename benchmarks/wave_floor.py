@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 
 import aiohttp
 
-from beehive.api.limits import MAX_NODES
-from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
+from beehive.api.values.limits import MAX_NODES
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from tests.support.fakes.edges import show_version

@@ -1,6 +1,6 @@
 """Topic `etcd`, owned by etcdmanager: which nodes etcd needs for its quorum."""
 
-from beehive.api.etcd import EtcdState
+from beehive.api.objects.etcd import EtcdState
 from beehive.message import Event
 
 

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from beehive.api.identities import Identity
+from beehive.api.nodes.identities import Identity
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import Downstream, Upstream
 

@@ -2,10 +2,10 @@
 
 from msgspec import Struct
 
-from beehive.api.inventory import TargetInfo
-from beehive.api.nodeupgradejob import Build, ImageResult
-from beehive.api.remarks.codes import Remark
-from beehive.api.work import Work
+from beehive.api.nodes.inventory import TargetInfo
+from beehive.api.objects.kind_specs import Work
+from beehive.api.objects.nodeupgradejob import Build, ImageResult
+from beehive.api.objects.remarks.codes import Remark
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import PrefetchTask, TaskSpec
 

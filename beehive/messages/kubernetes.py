@@ -5,8 +5,8 @@ from typing import Any, TypeAlias
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import Node, NodeCondition
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
+from beehive.api.nodes.node import Node, NodeCondition
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.message import Command, Event, Request
 
 
@@ -175,7 +175,7 @@ class ListJobs(Request[Jobs], frozen=True, kw_only=True, gc=False, tag="objects.
 
     fresh: bool = False
     all_kinds: bool = False
-    """Whether the jobs of the other kinds are included, in their internal form (see `beehive.api.kinds`)."""
+    """Whether the jobs of the other kinds are included, in their internal form (see `beehive.api.objects.kinds`)."""
 
 
 class ListNodes(Request[Nodes], frozen=True, kw_only=True, gc=False, tag="objects.list-nodes"):
@@ -245,7 +245,7 @@ class GetConfigMap(
 
 
 class SwapTurn(Request[str | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.swap-turn"):
-    """A request to replace the record of whose turn it is to go down (`beehive.api.etcd`), if that is still `old`.
+    """A request to replace the record of whose turn it is to go down (`beehive.api.objects.etcd`), if that is still `old`.
 
     The response is the record that is stored afterwards. An empty one is a free turn. Equal values only read it.
     """

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy, RebootPolicyStatus
 from beehive.message import Event, Request
 from beehive.messages.kubernetes import WriteResult
 

@@ -2,8 +2,8 @@
 
 from msgspec import Struct
 
-from beehive.api.noderollout import KIND, NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.noderollout import KIND, NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Event, Request
 from beehive.messages.kubernetes import WriteResult
 

@@ -7,12 +7,12 @@ from typing import TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType
 
-from beehive.api.installation import Installation
-from beehive.api.kinds import OPTIONAL_KINDS, kind_of_work
-from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
-from beehive.api.remarks.codes import Remark
-from beehive.api.version import is_any_version, is_version
-from beehive.api.work import Work
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.objects.kind_specs import Work
+from beehive.api.objects.kinds import OPTIONAL_KINDS, kind_of_work
+from beehive.api.objects.nodeupgradejob import ActionResult, Build, ImageResult
+from beehive.api.objects.remarks.codes import Remark
+from beehive.api.values.version import is_any_version, is_version
 from beehive.message import Command
 from beehive.messages.logins import RegistryLogin
 

@@ -2,7 +2,7 @@
 
 from msgspec import Raw, Struct
 
-from beehive.api.nodeupgradejob import ObjectSelection
+from beehive.api.objects.nodeupgradejob import ObjectSelection
 from beehive.message import Request
 from beehive.messages.kubernetes import Rejected, Unreachable
 

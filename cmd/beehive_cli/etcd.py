@@ -6,7 +6,7 @@ import re
 import click
 import msgspec
 
-from beehive.api.etcd import TURN_KEY, Turn, decode_turn
+from beehive.api.objects.etcd import TURN_KEY, Turn, decode_turn
 from beehive.environment import Environment
 from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from beehive.text import one_line

@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
-from beehive.api import limits
-from beehive.api.target_names import name_advice
-from beehive.api.validate import is_text
-from beehive.api.version import canonical, is_version_for
+from beehive.api.validation.job_rules import is_text
+from beehive.api.values import limits
+from beehive.api.values.target_names import name_advice
+from beehive.api.values.version import canonical, is_version_for
 from beehive.errors import RejectedError
 from beehive_cli.console.image.build import publish
 from beehive_cli.console.image.delta import DeltaMaker, StoredPatch

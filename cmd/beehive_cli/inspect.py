@@ -9,7 +9,7 @@ from typing import Any
 import click
 import msgspec
 
-from beehive.api.kinds import OPTIONAL_KINDS, find_kind
+from beehive.api.objects.kinds import OPTIONAL_KINDS, find_kind
 from beehive.config import Duration, former_paths, load
 from beehive.errors import ConfigError
 from beehive.runtime.process import sections
@@ -47,10 +47,10 @@ def crd(resource: str) -> None:
     """Print a CustomResourceDefinition, by default that of upgrade jobs: beehive crd | kubectl apply -f -"""
     if not edition.has_cloud():
         raise edition.not_included("the command crd")
-    from beehive.api.crd import as_yaml, crd_yaml  # noqa: PLC0415
-    from beehive.api.kind_crd import kind_crd  # noqa: PLC0415
-    from beehive.api.noderebootpolicy_crd import policy_crd  # noqa: PLC0415
-    from beehive.api.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
+    from beehive.api.crd.kind_crd import kind_crd  # noqa: PLC0415
+    from beehive.api.crd.noderebootpolicy_crd import policy_crd  # noqa: PLC0415
+    from beehive.api.crd.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
+    from beehive.api.crd.upgrade_job_crd import as_yaml, crd_yaml  # noqa: PLC0415
 
     if resource == "noderebootpolicies":
         click.echo(as_yaml(policy_crd()), nl=False)

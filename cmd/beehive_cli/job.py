@@ -4,11 +4,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from beehive.api.host_warnings import selector_warnings
-from beehive.api.kinds import KINDS, UPGRADES, JobKind, find_kind, reference
-from beehive.api.limits import ON_OFFLINE
-from beehive.api.node import Node
-from beehive.api.warnings import spec_warnings
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind, find_kind, reference
+from beehive.api.validation.warnings import spec_warnings
+from beehive.api.values.limits import ON_OFFLINE
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.console.job import actions, build, render
 from beehive_cli.console.job.client import Jobs, StoredJob
@@ -39,6 +38,7 @@ from beehive_cli.job_validate import validate
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from beehive_cli.verbs import GroupWithSynonyms
 from modules.clients.kube.client import Client
+from modules.rules.node_warnings import selector_warnings
 
 if TYPE_CHECKING:
     from beehive_cli.console.job.plan import Preview

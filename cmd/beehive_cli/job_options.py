@@ -10,8 +10,8 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
-from beehive.api.kinds import KINDS, reference
-from beehive.api.nodeupgradejob import KIND
+from beehive.api.objects.kinds import KINDS, reference
+from beehive.api.objects.nodeupgradejob import KIND
 from beehive.environment import Environment
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.job import render
@@ -237,8 +237,8 @@ def confirmed(question: str) -> bool:
 
 def print_attention(where: Cluster, *uids: str) -> None:
     """Say why the objects with these UIDs need a person, if they do."""
-    from beehive.api.attention import Objects, find_problems  # noqa: PLC0415 - only `describe` judges the cluster
     from beehive_cli.console import attention, cluster_state  # noqa: PLC0415 - as above
+    from modules.rules.attention import Objects, find_problems  # noqa: PLC0415 - only `describe` judges the cluster
 
     async def read(client: Client) -> Objects:
         try:

@@ -5,9 +5,9 @@ from typing import Any, BinaryIO, cast
 
 import click
 
-from beehive.api import limits
-from beehive.api.kinds import CONFIG_UPDATES, PULLS, UPGRADES
-from beehive.api.work import ALWAYS, IF_NOT_PRESENT
+from beehive.api.objects.kind_specs import ALWAYS, IF_NOT_PRESENT
+from beehive.api.objects.kinds import CONFIG_UPDATES, PULLS, UPGRADES
+from beehive.api.values import limits
 from beehive.config import Duration
 from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError

@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
-from beehive.api.kinds import REBOOTS
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import REBOOTS
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.errors import BeehiveError
 from beehive.text import one_line

@@ -2,9 +2,9 @@
 
 import click
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.waits import waits_of
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.waits import waits_of
 from beehive_cli.console.output import columns, since, table, wrapped
 from beehive_cli.console.reboot_policy import policies, resume_patch, suspend_patch
 from beehive_cli.console.waits import describe_waits

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from beehive.api.noderollout import PASSED, RESUMED, NodeRollout, wanted_version
-from beehive.api.noderollout_validate import rollout_warnings
+from beehive.api.objects.noderollout import PASSED, RESUMED, NodeRollout, wanted_version
+from beehive.api.validation.rollout_rules import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli import rollout_checks
 from beehive_cli.console.list_watch import Update

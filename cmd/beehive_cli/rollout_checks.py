@@ -7,7 +7,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.noderollout import NodeRolloutSpec
+from beehive.api.objects.noderollout import NodeRolloutSpec
 from beehive_cli.console import check_preview
 from beehive_cli.console.check_preview import CheckPreview
 from beehive_cli.console.output import columns, wrapped

@@ -6,8 +6,8 @@ from typing import Any, TypeVar
 
 import click
 
-from beehive.api.noderollout import GROUP, KIND
-from beehive.api.noderollout_validate import ON_FAILURE
+from beehive.api.objects.noderollout import GROUP, KIND
+from beehive.api.validation.rollout_rules import ON_FAILURE
 from beehive.errors import BeehiveError
 from beehive_cli import job_spec_options
 from beehive_cli.console.job.build import Manifest

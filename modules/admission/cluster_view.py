@@ -5,9 +5,9 @@ from typing import Literal
 
 from msgspec import Struct
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
-from beehive.api.selection import selected
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
+from modules.rules.selection import selected
 
 Permission = Literal["pods", "drain"]
 """A permission that the chart grants only on request: to list Pods, or to evict them."""

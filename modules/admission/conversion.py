@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Raw, Struct
 
-from beehive.api.convert import converted
+from beehive.api.v1alpha1.convert import converted
 from beehive.errors import RejectedError
 from modules.admission.review_types import Reply, read
 

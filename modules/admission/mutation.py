@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
-from beehive.api import v1alpha1
-from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION, NodeUpgradeJobSpec
-from beehive.api.openapi import defaults
+from beehive.api.crd.openapi import defaults
+from beehive.api.objects.nodeupgradejob import GROUP, PLURAL, VERSION, NodeUpgradeJobSpec
+from beehive.api.v1alpha1 import objects as v1alpha1
 from modules.admission import rollout_review
 from modules.admission.review_types import AdmissionRequest, Response
 

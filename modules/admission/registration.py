@@ -11,11 +11,11 @@ from typing import Any
 
 import msgspec
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.crd import CONVERT_PATH, SERVICE
-from beehive.api.crd import NAME as CRD
-from beehive.api.kinds import OPTIONAL_KINDS, PULLS
-from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION
+from beehive.api.crd.upgrade_job_crd import CONVERT_PATH, SERVICE
+from beehive.api.crd.upgrade_job_crd import NAME as CRD
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import OPTIONAL_KINDS, PULLS
+from beehive.api.objects.nodeupgradejob import GROUP, PLURAL, VERSION
 from beehive.messages.kubernetes import PatchObject
 from modules.admission.config import Register
 

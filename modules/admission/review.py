@@ -10,22 +10,23 @@ from typing import Any
 import msgspec
 from msgspec import Raw, Struct
 
-from beehive.api import limits, v1alpha1
-from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
-from beehive.api.field_errors import FieldError
-from beehive.api.immutability import change_problems
-from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, kind_of
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
-from beehive.api.retries import refuse_retry
-from beehive.api.validate import printable
-from beehive.api.warnings import retry_warnings
+from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind, decode_spec, kind_of
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJobSpec
+from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.v1alpha1.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
+from beehive.api.validation.field_errors import FieldError
+from beehive.api.validation.immutability import change_problems
+from beehive.api.validation.job_rules import printable
+from beehive.api.validation.warnings import retry_warnings
+from beehive.api.values import limits
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission
 from modules.admission.review_types import AdmissionRequest, Response, Status
 from modules.admission.validation import job_problems
 from modules.admission.warnings import warnings_for
+from modules.rules.job_retries import refuse_retry
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 

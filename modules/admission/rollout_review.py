@@ -8,12 +8,20 @@ from typing import Any
 
 import msgspec
 
-from beehive.api import noderebootpolicy
-from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
-from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, PROMOTE, PROMOTED_BY, NodeRollout
-from beehive.api.noderollout_validate import empty_range, rollout_warnings, unlimited_stages
-from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
-from beehive.api.validate import printable
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
+from beehive.api.objects.noderollout import (
+    APPROVAL_PREFIX,
+    APPROVER_PREFIX,
+    GROUP,
+    PLURAL,
+    PROMOTE,
+    PROMOTED_BY,
+    NodeRollout,
+)
+from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.validation.job_rules import printable
+from beehive.api.validation.rollout_rules import empty_range, rollout_warnings, unlimited_stages
 from modules.admission.review_types import AdmissionRequest, Response, Status
 from modules.admission.validation import policy_problems, rollout_problems
 

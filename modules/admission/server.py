@@ -21,7 +21,7 @@ from starlette.routing import Route
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from beehive import ports
-from beehive.api.crd import CONVERT_PATH
+from beehive.api.crd.upgrade_job_crd import CONVERT_PATH
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, RuntimeFailedError

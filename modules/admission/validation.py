@@ -3,13 +3,14 @@
 Sizes and expressions are checked only in a spec that is otherwise valid, which limits the work.
 """
 
-from beehive.api import noderebootpolicy, noderollout_validate
-from beehive.api.field_errors import FieldError
-from beehive.api.immutability import creation_problems
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderollout import NodeRolloutSpec
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.validate import size_problems
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import NodeRolloutSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.validation import rollout_rules
+from beehive.api.validation.field_errors import FieldError
+from beehive.api.validation.immutability import creation_problems
+from beehive.api.validation.job_rules import size_problems
 from modules.clients.expressions.syntax import expression_problems
 
 
@@ -22,7 +23,7 @@ def rollout_problems(
     name: str, spec: NodeRolloutSpec, *, check_stages: bool = True, check_expressions: bool = True
 ) -> list[FieldError]:
     """Return what is wrong with a rollout. `check_stages` adds the rule for stages that earlier releases lacked."""
-    rules = noderollout_validate.rollout_problems if check_stages else noderollout_validate.stored_problems
+    rules = rollout_rules.rollout_problems if check_stages else rollout_rules.stored_problems
     problems = rules(name, spec)
     if problems or not check_expressions:
         return problems

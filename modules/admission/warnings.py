@@ -2,17 +2,17 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from beehive.api import v1alpha1
-from beehive.api.host_warnings import host_warnings, selector_warnings
-from beehive.api.inventory import running_version
-from beehive.api.node import Node, is_ready
-from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
-from beehive.api.selection import selected
-from beehive.api.version import all_numbers, is_newer, normalised
-from beehive.api.warnings import spec_warnings
-from beehive.api.work import work_of
+from beehive.api.nodes.inventory import running_version
+from beehive.api.nodes.node import Node, is_ready
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import GROUP, NodeUpgradeJobSpec
+from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.validation.warnings import spec_warnings
+from beehive.api.values.version import all_numbers, is_newer, normalised
 from beehive.text import listed
 from modules.admission.cluster_view import ClusterView
+from modules.rules.node_warnings import host_warnings, selector_warnings
+from modules.rules.selection import selected
 
 MAX_WARNING_LENGTH = 250
 """The maximum length of a warning. The API server truncates warnings at 256 characters."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.identities import Identities
+from beehive.api.nodes.identities import Identities
 from beehive.message import Event
 from beehive.messages.fleet import InventoryReported, NodeOffline, SendToNode, Session, announcement_of
 from beehive.messages.hubs import EvictSession, ProbeSession, SessionAlive

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api.identities import Identities, Identity
+from beehive.api.nodes.identities import Identities, Identity
 from beehive.environment import Environment
 from modules.cloudhub import identity, pki
 from modules.cloudhub.config import Config

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from msgspec import Struct
 
-from beehive.api.limits import REGISTRY_HOST
+from beehive.api.values.limits import REGISTRY_HOST
 from beehive.config import Duration, Port, Settings
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import parse_tagged

@@ -20,7 +20,7 @@ from typing import Protocol
 
 from picows import WSCloseCode, WSFrame, WSListener, WSMsgType, WSTransport, WSUpgradeRequest
 
-from beehive.api.identities import Identity
+from beehive.api.nodes.identities import Identity
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
 from beehive.messages.wire.protocol import HEARTBEAT_HEADER, MAX_HEARTBEAT, seconds_in

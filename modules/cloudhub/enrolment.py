@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api.identities import Identity, identity_in_header
+from beehive.api.nodes.identities import Identity, identity_in_header
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from modules.cloudhub import identity, pki, tokens

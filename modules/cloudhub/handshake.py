@@ -15,7 +15,7 @@ from typing import Any
 from picows import WSAutoPingStrategy, WSUpgradeRequest, WSUpgradeResponse, WSUpgradeResponseWithListener
 from picows.picows import WSProtocol  # type: ignore[attr-defined]  # the protocol behind ws_create_server
 
-from beehive.api.identities import EndedError
+from beehive.api.nodes.identities import EndedError
 from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES, MIRROR_FEATURE

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from ssl import cert_time_to_seconds
 from typing import Any
 
-from beehive.api.identities import Identity, identity_in_certificate
-from beehive.api.node_certificate import COMMON_NAME_PREFIX, URI_PREFIX, abbreviated
+from beehive.api.nodes.identities import Identity, identity_in_certificate
+from beehive.api.nodes.node_certificate import COMMON_NAME_PREFIX, URI_PREFIX, abbreviated
 from beehive.errors import RejectedError
 from beehive.messages import wire
 

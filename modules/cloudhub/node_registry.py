@@ -14,8 +14,8 @@ from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 from picows import WSCloseCode
 
-from beehive.api.identities import ENDED, Identities
-from beehive.api.inventory import encoded
+from beehive.api.nodes.identities import ENDED, Identities
+from beehive.api.nodes.inventory import encoded
 from beehive.environment import Environment, rfc3339
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError

@@ -23,8 +23,8 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
-from beehive.api.identities import IDENTITY_URI
-from beehive.api.node_certificate import MAX_PLAIN_LENGTH, URI_PREFIX
+from beehive.api.nodes.identities import IDENTITY_URI
+from beehive.api.nodes.node_certificate import MAX_PLAIN_LENGTH, URI_PREFIX
 from beehive.errors import RejectedError
 from beehive.text import shortened
 from modules.cloudhub.identity import ORGANISATION, common_name

@@ -16,7 +16,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from beehive.api.identities import IDENTITY_HEADER
+from beehive.api.nodes.identities import IDENTITY_HEADER
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages import wire

@@ -6,7 +6,7 @@ of an older session never removes a newer one.
 
 from msgspec.structs import replace
 
-from beehive.api.identities import Identity
+from beehive.api.nodes.identities import Identity
 from beehive.messages.fleet import Session
 
 BLOCK = 1_000_000

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.node_certificate import MAX_PLAIN_LENGTH, abbreviated
+from beehive.api.nodes.node_certificate import MAX_PLAIN_LENGTH, abbreviated
 from beehive.errors import RejectedError
 
 KEY = "key"

@@ -4,8 +4,8 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from beehive.api.inventory import INVENTORY, inventory_of
-from beehive.api.node import Node
+from beehive.api.nodes.inventory import INVENTORY, inventory_of
+from beehive.api.nodes.node import Node
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.text import some

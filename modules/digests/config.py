@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.limits import REGISTRY_HOST
+from beehive.api.values.limits import REGISTRY_HOST
 from beehive.config import Duration, Source, text_of
 from beehive.config import checked as validated
 from modules.digests.manifest import address

@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import Struct
 
-from beehive.api.limits import MAX_ARCHITECTURES
+from beehive.api.values.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
 from modules.clients.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
 from modules.clients.oci.model import (

@@ -6,7 +6,7 @@ import anyio
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.version import image_tag
+from beehive.api.values.version import image_tag
 from beehive.bus.inbox import fail
 from beehive.bus.router import Kinds
 from beehive.errors import RejectedError, UnavailableError

@@ -7,8 +7,8 @@ import ssl
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-from beehive.api.inventory import Inventory
-from beehive.api.version import normalised
+from beehive.api.nodes.inventory import Inventory
+from beehive.api.values.version import normalised
 from beehive.environment import rfc3339
 from beehive.files import read_text
 from beehive.messages.host import HostDescribed

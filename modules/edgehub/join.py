@@ -21,8 +21,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
-from beehive.api.identities import IDENTITY_HEADER, identity_in_certificate
-from beehive.api.node_certificate import COMMON_NAME_PREFIX, abbreviated
+from beehive.api.nodes.identities import IDENTITY_HEADER, identity_in_certificate
+from beehive.api.nodes.node_certificate import COMMON_NAME_PREFIX, abbreviated
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import Files, read_bytes

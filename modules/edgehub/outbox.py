@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages import wire
 from beehive.messages.tasks import ReportAck, TaskReport
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 import anyio
 
-from beehive.api.inventory import Inventory
+from beehive.api.nodes.inventory import Inventory
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError

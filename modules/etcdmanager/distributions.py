@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node
 
 OWN_NAME = "metadata.name"
 """The value of `nameAnnotation` for members that are named after their Nodes."""

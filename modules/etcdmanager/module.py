@@ -11,8 +11,8 @@ from collections.abc import Mapping
 import anyio
 import msgspec
 
-from beehive.api.etcd import TURN_KEY
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
+from beehive.api.objects.etcd import TURN_KEY
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.messages.etcd import QuorumEvaluated

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from beehive.api.etcd import TURN_KEY, decode_turn
+from beehive.api.objects.etcd import TURN_KEY, decode_turn
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Lagged

@@ -10,8 +10,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.kinds import KINDS
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import KINDS
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, utf8_size

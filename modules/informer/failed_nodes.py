@@ -3,11 +3,11 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from beehive.api.attention.results import find_failures
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.reasons import ReasonCode, bounded
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.reasons import ReasonCode, bounded
 from beehive.module_metrics import Labels
+from modules.rules.attention.results import find_failures
 
 
 def count_failed_nodes(jobs: Iterable[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[Labels, float]:

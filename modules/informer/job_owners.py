@@ -10,9 +10,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from beehive.api import noderollout
-from beehive.api.kinds import KINDS
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects import noderollout
+from beehive.api.objects.kinds import KINDS
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import Conflict, Patched, PatchOperation, Rejected, Unreachable, WriteResult

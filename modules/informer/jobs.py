@@ -10,8 +10,8 @@ import anyio
 from anyio.abc import TaskGroup
 from msgspec.structs import replace
 
-from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from modules.clients.kube.cache import Change

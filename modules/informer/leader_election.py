@@ -10,7 +10,7 @@ from collections.abc import Callable
 import anyio
 import msgspec
 
-from beehive.api.lease import Lease
+from beehive.api.objects.lease import Lease
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from modules.clients.kube.client import Client

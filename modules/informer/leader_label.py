@@ -11,7 +11,7 @@ import anyio
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from modules.clients.kube.client import MERGE_PATCH, Client
 from modules.clients.kube.deadline import LeaderUntil

@@ -15,8 +15,8 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from beehive.api.lease import Lease, LeaseSpec
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.lease import Lease, LeaseSpec
+from beehive.api.objects.meta import ObjectMeta
 
 
 class ElectionSettings(Struct, frozen=True):

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from beehive.api.kinds import OPTIONAL_KINDS
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kinds import OPTIONAL_KINDS
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -18,11 +18,11 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.reasons import NONE, bounded
-from beehive.api.tolerance import tolerance
-from beehive.api.windows import window_state
+from beehive.api.objects.reasons import NONE, bounded
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import from_rfc3339
 from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Labels, Metric
+from modules.rules.windows import window_state
 
 LEASE = Metric(
     "beehive_lease_held", GAUGE, "1 while this process holds the Lease. The sum over all processes should be 1"

@@ -6,8 +6,8 @@ from typing import Any
 import anyio
 from anyio.abc import TaskGroup
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, KIND, NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, KIND, NodeUpgradeJob
 from beehive.bus.inbox import fail
 from beehive.environment import Environment
 from beehive.errors import UnavailableError

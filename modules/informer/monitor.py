@@ -4,8 +4,8 @@ import functools
 import logging
 from collections.abc import Callable, Iterable
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import RecordEvent
 from beehive.module_metrics import Metric, ModuleMetrics, Values

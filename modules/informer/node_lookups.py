@@ -5,7 +5,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
 from modules.clients.kube.client import Client

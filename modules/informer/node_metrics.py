@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 
-from beehive.api.health import health_of
-from beehive.api.inventory import inventory_of, running_version
-from beehive.api.node import Node, is_edge, version_of
+from beehive.api.nodes.inventory import inventory_of, running_version
+from beehive.api.nodes.node import Node, is_edge, version_of
 from beehive.module_metrics import Labels
 from modules.clients.kube.cache import Change, Gone
+from modules.rules.health import health_of
 
 MAX_SERIES = 100
 _MAX_LABEL_LENGTH = 63

@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from beehive.api.kinds import KINDS
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import KINDS
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
     Conflict,

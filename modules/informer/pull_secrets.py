@@ -11,7 +11,7 @@ from itertools import product
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
 from modules.clients.kube.client import Client

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.accounts import BoundPod, ReviewPodToken
 from beehive.messages.kubernetes import Rejected, Unreachable

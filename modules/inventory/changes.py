@@ -2,17 +2,17 @@
 
 from msgspec.structs import replace
 
-from beehive.api.agents import ConnectionReason
-from beehive.api.attention import absence
-from beehive.api.health import may_be_broken, without_answers
-from beehive.api.identities import IDENTITY, identity_on
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, connection_of, inventory_of, is_connected, parsed
-from beehive.api.node import OFFLINE_LABEL, Node, NodeCondition, is_ready
-from beehive.api.outages import OUTAGES, after_report, encode_outages, outages_on
+from beehive.api.nodes.identities import IDENTITY, identity_on
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, connection_of, inventory_of, is_connected, parsed
+from beehive.api.nodes.node import OFFLINE_LABEL, Node, NodeCondition, is_ready
+from beehive.api.nodes.outages import OUTAGES, after_report, encode_outages, outages_on
+from beehive.api.nodes.stray_agents import ConnectionReason
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from beehive.messages.kubernetes import PatchNode, PatchNodeCondition, PatchOperation
 from beehive.messages.tasks import TARGETS_FEATURE
+from modules.rules.attention import absence
+from modules.rules.health import may_be_broken, without_answers
 
 _PATH = "/metadata/annotations/" + INVENTORY.replace("/", "~1")
 _IDENTITY_PATH = "/metadata/annotations/" + IDENTITY.replace("/", "~1")

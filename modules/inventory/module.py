@@ -10,10 +10,9 @@ import anyio
 from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec.structs import replace
 
-from beehive.api.attention.model import PATIENCE
-from beehive.api.identities import Identities, identity_on
-from beehive.api.inventory import is_connected
-from beehive.api.node import Node
+from beehive.api.nodes.identities import Identities, identity_on
+from beehive.api.nodes.inventory import is_connected
+from beehive.api.nodes.node import Node
 from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
@@ -60,6 +59,7 @@ from modules.inventory.changes import (
     refused_patch,
 )
 from modules.inventory.config import Config
+from modules.rules.attention.model import PATIENCE
 
 log = logging.getLogger(__name__)
 _NO_ANSWER = (RequestTimeoutError, PeerFailedError, UndeliverableError)

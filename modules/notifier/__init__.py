@@ -1,4 +1,4 @@
-"""Tells what needs a person, as `beehive.api.attention` decides it, and what has begun or ended.
+"""Tells what needs a person, as `modules.rules.attention` decides it, and what has begun or ended.
 
 `metrics.py` derives the metric, `marks.py` the conditions and Events, and `notices.py` the messages. `outbox.py` sends
 those that a receiver's `record.py` lacks, through `receivers.py`. `strays.py` lists the agents that have no Node.

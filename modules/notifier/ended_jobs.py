@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from beehive.api.attention.jobs import has_ended
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import parse_time
 from modules.notifier.notices import NEWS_SECONDS
+from modules.rules.attention.jobs import has_ended
 
 _MAX_ENTRIES = 20_000
 _ENTRIES_PER_JOB = 10

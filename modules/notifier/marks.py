@@ -6,16 +6,16 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.attention import NEEDS_ATTENTION, Objects, Problem
-from beehive.api.attention.ends import end_of_hosts, end_of_work
-from beehive.api.attention.model import NODE, Work, condition_of
-from beehive.api.meta import Condition
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
+from beehive.api.objects.meta import Condition
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import PatchJobStatus, PatchOperation, RecordEvent
 from beehive.messages.reboot_policies import PutRebootPolicyStatus
 from beehive.messages.rollouts import PutRolloutStatus
+from modules.rules.attention import NEEDS_ATTENTION, Objects, Problem
+from modules.rules.attention.ends import end_of_hosts, end_of_work
+from modules.rules.attention.model import NODE, Work, condition_of
 
 StatusWrite = PatchJobStatus | PutRolloutStatus | PutRebootPolicyStatus
 

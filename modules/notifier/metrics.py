@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from beehive.api.attention import Problem
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
+from modules.rules.attention import Problem
 
 NOTIFICATIONS = Metric(
     "beehive_notifications",

@@ -8,11 +8,8 @@ from functools import partial
 import anyio
 from msgspec.structs import replace
 
-from beehive.api.attention import Objects, Problem, Topic, find_problems
-from beehive.api.attention.jobs import is_orphan
-from beehive.api.attention.model import NODE, STATED, WITHOUT_OBJECT, Unreadable
-from beehive.api.etcd import EtcdState
-from beehive.api.nodeupgradejob import KIND
+from beehive.api.objects.etcd import EtcdState
+from beehive.api.objects.nodeupgradejob import KIND
 from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
@@ -44,6 +41,9 @@ from modules.notifier.config import Config
 from modules.notifier.ended_jobs import EndedJobs
 from modules.notifier.outbox import Outbox, Send
 from modules.notifier.strays import Strays
+from modules.rules.attention import Objects, Problem, Topic, find_problems
+from modules.rules.attention.jobs import is_orphan
+from modules.rules.attention.model import NODE, STATED, WITHOUT_OBJECT, Unreadable
 
 _PERIOD = 30.0
 _PAUSE = 0.5

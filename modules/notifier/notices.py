@@ -5,22 +5,22 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from beehive.api.attention import Objects, Problem, Severity, Topic, groups, inconclusive, undo
-from beehive.api.attention.absence import is_away
-from beehive.api.attention.ends import End, end_of_certificates, end_of_hosts, end_of_work
-from beehive.api.attention.jobs import describe_end, has_ended, owner_uid
-from beehive.api.attention.model import MAX_HOSTS, OF_HOSTS, OUT_OF_SERVICE
-from beehive.api.attention.results import is_served
-from beehive.api.attention.rollouts import describe_warnings, has_version, passed_at
-from beehive.api.etcd import TWO_VOTERS
-from beehive.api.kinds import reference
-from beehive.api.noderollout import ROLLING_BACK, NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import COMPLETED, NodeUpgradeJob
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.selection import selected
-from beehive.api.work import Reboot, summary_of, work_of
+from beehive.api.objects.etcd import TWO_VOTERS
+from beehive.api.objects.kind_specs import Reboot, summary_of, work_of
+from beehive.api.objects.kinds import reference
+from beehive.api.objects.noderollout import ROLLING_BACK, NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import COMPLETED, NodeUpgradeJob
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.environment import parse_time
 from beehive.text import as_sentence, listed, one_line
+from modules.rules.attention import Objects, Problem, Severity, Topic, groups, inconclusive, undo
+from modules.rules.attention.absence import is_away
+from modules.rules.attention.ends import End, end_of_certificates, end_of_hosts, end_of_work
+from modules.rules.attention.jobs import describe_end, has_ended, owner_uid
+from modules.rules.attention.model import MAX_HOSTS, OF_HOSTS, OUT_OF_SERVICE
+from modules.rules.attention.results import is_served
+from modules.rules.attention.rollouts import describe_warnings, has_version, passed_at
+from modules.rules.selection import selected
 
 HOSTS_SUBJECT = "hosts"
 NEWS_SECONDS = 86400.0

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
-from beehive.api import agents
-from beehive.api.attention.model import MAX_HOSTS
+from beehive.api.nodes import stray_agents
 from beehive.text import listed
 from modules.notifier.notices import HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
+from modules.rules.attention.model import MAX_HOSTS
 
-CONFIG_MAP = agents.CONFIG_MAP
+CONFIG_MAP = stray_agents.CONFIG_MAP
 _FIRST_NEWS_SECONDS = 3600.0
 """A receiver without a record gets the news of this time, so that a lost record loses no message."""
 _RECOVERY_SECONDS = 60.0

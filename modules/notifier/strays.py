@@ -3,13 +3,13 @@
 import contextlib
 from collections.abc import Sequence
 
-from beehive.api.agents import CONFIG_MAP, Stray, decode_strays, encode_strays
-from beehive.api.attention.model import PATIENCE
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
+from beehive.api.nodes.stray_agents import CONFIG_MAP, Stray, decode_strays, encode_strays
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import ListOnline
 from beehive.messages.kubernetes import GetConfigMap, Patched, PatchObject, Unreachable
 from beehive.module import Endpoint
+from modules.rules.attention.model import PATIENCE
 
 _RECONNECT_SECONDS = 120.0
 """An agent stays listed for so long without a session, as it has none after a change of leader."""

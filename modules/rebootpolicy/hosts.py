@@ -5,20 +5,20 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy as api
-from beehive.api import noderollout
-from beehive.api import nodeupgradejob as job_api
-from beehive.api.inventory import Inventory, inventory_of, is_connected
-from beehive.api.last_change import last_change_on
-from beehive.api.node import Node, hold_of, is_ready
-from beehive.api.noderebootpolicy import HostRecord, HostSoak, StuckHost
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeEntry
-from beehive.api.proof import DAY
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_records import installation_key, installation_on, reason_of
-from beehive.api.waits import WaitCode
+from beehive.api.nodes.inventory import Inventory, inventory_of, is_connected
+from beehive.api.nodes.last_change import last_change_on
+from beehive.api.nodes.node import Node, hold_of, is_ready
+from beehive.api.nodes.rollout_records import installation_key, installation_on, reason_of
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects import noderollout
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderebootpolicy import HostRecord, HostSoak, StuckHost
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeEntry
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
+from modules.rules.soak.running_time import DAY
 
 RETRY_DELAY = 3600.0
 """Seconds after which a host whose turn has ended without a reboot gets another."""

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from beehive.api.noderebootpolicy import PHASES, NodeRebootPolicy
+from beehive.api.objects.noderebootpolicy import PHASES, NodeRebootPolicy
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 
 POLICIES = Metric("beehive_reboot_policies", GAUGE, "Reboot policies by phase. Only the leader counts them", ("phase",))

@@ -3,16 +3,14 @@
 import logging
 from collections.abc import Sequence
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.attention.policies import share_nodes
-from beehive.api.copies import ORIGINAL_UID
-from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
 from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, SendToNode
-from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobGone,
@@ -40,6 +38,8 @@ from beehive.module_metrics import ModuleMetrics
 from modules.rebootpolicy import metrics
 from modules.rebootpolicy.plan import Decision, decide
 from modules.rebootpolicy.records import Observed
+from modules.rules.attention.policies import share_nodes
+from modules.rules.health_requests import HealthRequests
 
 _PERIOD = 30.0
 _TIMEOUT = 70.0

@@ -11,18 +11,17 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy as api
-from beehive.api import nodeupgradejob as job_api
-from beehive.api.attention import missed_windows
-from beehive.api.copies import is_copy
-from beehive.api.kinds import REBOOTS
-from beehive.api.meta import Condition, ObjectMeta, condition, set_condition
-from beehive.api.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
-from beehive.api.noderollout import READY, STALLED
-from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.rollout_records import selector_annotation
-from beehive.api.tolerance import Usage, weigh
-from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of, waits_of
+from beehive.api.nodes.rollout_records import selector_annotation
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.kinds import REBOOTS
+from beehive.api.objects.meta import Condition, ObjectMeta, condition, set_condition
+from beehive.api.objects.noderebootpolicy import HostRecord, NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.objects.noderollout import READY, STALLED
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.restored import is_copy
+from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of, waits_of
+from beehive.api.values.tolerance import Usage, weigh
 from beehive.environment import rfc3339
 from beehive.messages.tasks import WatchHealth
 from modules.rebootpolicy import hosts
@@ -39,6 +38,7 @@ from modules.rebootpolicy.records import (
     with_servers_first,
     with_stuck_hosts,
 )
+from modules.rules.attention import missed_windows
 
 _JOB_SIZE = 500
 _MAX_REMEMBERED = 1000

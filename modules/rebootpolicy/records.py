@@ -6,21 +6,21 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy as api
-from beehive.api import nodeupgradejob as job_api
-from beehive.api import readiness
-from beehive.api.node import Node
-from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.reasons import ReasonCode
-from beehive.api.skew import is_control_plane
-from beehive.api.tolerance import Usage
-from beehive.api.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicyStatus
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.values.tolerance import Usage
 from beehive.environment import parse_time, rfc3339
-from beehive.messages.health_requests import WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
 from modules.rebootpolicy import hosts, soaks
+from modules.rules.health_requests import WATCH_MARGIN
+from modules.rules.skew import is_control_plane
+from modules.rules.soak import readiness
 
 _MAX_RESTING = 2000
 """The most recent reboots that a status remembers, so that it fits into one object."""

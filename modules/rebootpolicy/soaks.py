@@ -6,15 +6,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import blame, proof, readiness
-from beehive.api.health import latest_inventory
-from beehive.api.inventory import HOST_UP, MAX_RECENT_FAULTS, Health
-from beehive.api.node import Node, is_ready
-from beehive.api.noderebootpolicy import HostSoak
-from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
+from beehive.api.nodes.inventory import HOST_UP, MAX_RECENT_FAULTS, Health
+from beehive.api.nodes.node import Node, is_ready
+from beehive.api.objects.noderebootpolicy import HostSoak
 from beehive.environment import parse_time, rfc3339
+from modules.rules.health import latest_inventory
+from modules.rules.soak import failure_history, readiness, running_time
+from modules.rules.soak.presence import Presence, find_presence, is_absent, judge_absence
 
-_OBSERVED_SECONDS = 6 * proof.HOUR
+_OBSERVED_SECONDS = 6 * running_time.HOUR
 """For so long after its pause, a host that has its proof can still stop the policy."""
 _MIN_SOAK_AFTER_DOUBT = 600
 """What an unusual interruption costs at least, and the least time in which a host recovers from a later failure."""
@@ -105,7 +105,7 @@ def _judge_absence(
     soak: HostSoak, node: Node, targets: dict[str, Health], now: float, *, has_reported: bool
 ) -> HostSoak | None:
     """Return the soak of a host that is away, or None if it is there. A usual absence explains the policy's wait."""
-    health = max(targets.values(), key=proof.usual_absence, default=Health())
+    health = max(targets.values(), key=running_time.usual_absence, default=Health())
     is_gone = is_absent(node, has_reported=has_reported)
     if not is_gone and find_presence(node, health, has_reported=has_reported) is not Presence.AWAY:
         return None
@@ -121,15 +121,21 @@ def _judge_absence(
 def _find_doubt(soak: HostSoak, name: str, health: Health, pause: int, now: float, others: Others) -> _Finding | None:
     """Judge a target whose failures since the reboot were there before, or hit the others alike. Else return None."""
     counts = health.counts and health.counts.since_reboot
-    if not counts or health.failure_kind not in blame.FAULTS or not getattr(counts.since, health.failure_kind):
+    if (
+        not counts
+        or health.failure_kind not in failure_history.FAULTS
+        or not getattr(counts.since, health.failure_kind)
+    ):
         return None
     due = health.asked_at + max(pause, _MIN_SOAK_AFTER_DOUBT) - counts.clean_seconds
     is_clean = health.is_working and health.asked_at >= due
     if soak.failure or (is_clean and soak.is_proved):
         return None
     healths = list(others.healths.get(name, {}).values())
-    if not blame.is_excused(counts, health, healths):
-        asked_from = max(blame.list_times(health, *blame.FAULTS), default=0.0) + blame.SAME_TIME
+    if not failure_history.is_excused(counts, health, healths):
+        asked_from = (
+            max(failure_history.list_times(health, *failure_history.FAULTS), default=0.0) + failure_history.SAME_TIME
+        )
         have_answered = all(other.counts and other.asked_at >= asked_from for other in healths)
         return None if have_answered or counts.failures > MAX_RECENT_FAULTS else _Finding(doubt=COMPARING)
     if is_clean:
@@ -149,7 +155,9 @@ def _judge_target(soak: HostSoak, name: str, health: Health, pause: int, now: fl
         return _Finding(failure=f"{name} {health.reason}")
     if health.failure and health.failed_at >= began:
         due = (
-            health.asked_at + proof.missing_recovery(counts, longer_soak) if counts else health.failed_at + longer_soak
+            health.asked_at + running_time.missing_recovery(counts, longer_soak)
+            if counts
+            else health.failed_at + longer_soak
         )
         if not soak.is_proved or health.asked_at < due:
             return _Finding(failure=f"{name} {health.failure}", must_ask=now >= due)
@@ -163,8 +171,8 @@ def _judge_running_time(soak: HostSoak, health: Health, pause: int, now: float) 
     due = parse_time(soak.since) + pause
     excess = None
     if counts := health.counts and health.counts.since_reboot:
-        excess = proof.describe_excess(counts, longer_soak, "reboot")
-        due = max(due, health.asked_at + proof.missing_seconds(counts, longer_soak if excess else pause))
+        excess = running_time.describe_excess(counts, longer_soak, "reboot")
+        due = max(due, health.asked_at + running_time.missing_seconds(counts, longer_soak if excess else pause))
     elif not soak.is_proved:  # An agent older than 0.7.0 needs one pause without any interruption.
         due = max(due, health.steady_since + pause)
     return _Finding() if health.asked_at >= due else _Finding(doubt=excess or "", due=due, must_ask=now >= due)

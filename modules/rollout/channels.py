@@ -5,8 +5,8 @@ from urllib.parse import unquote, urlsplit
 import anyio
 import httpx
 
-from beehive.api.version import image_tag
-from beehive.api.version_range import version_of_tag
+from beehive.api.values.version import image_tag
+from beehive.api.values.version_range import version_of_tag
 from beehive.errors import UnavailableError
 from modules.clients.net import http, proxy, trust
 from modules.rollout.config import Config

@@ -2,12 +2,12 @@
 
 from typing import NamedTuple
 
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
 from beehive.message import Lagged, Message
 from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged
-from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import ListNodes, NodeChanged, NodeGone, StoreRestored
 from beehive.module import Endpoint
+from modules.rules.health_requests import HealthRequests
 
 FLEET_EVENTS = (NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported)
 

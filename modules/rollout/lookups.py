@@ -7,7 +7,7 @@ import anyio
 from anyio.abc import TaskGroup
 from anyio.lowlevel import checkpoint_if_cancelled
 
-from beehive.api.version import image_tag
+from beehive.api.values.version import image_tag
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint

@@ -3,9 +3,9 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from beehive.api.meta import condition
-from beehive.api.noderollout import OBSTACLE_REASONS, PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
-from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import OBSTACLE_REASONS, PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
+from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 from modules.rollout.plan.claims import age
 

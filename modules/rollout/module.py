@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import anyio
 
-from beehive.api.noderollout import UID_LABEL
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
+from beehive.api.objects.noderollout import UID_LABEL
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.bus.inbox import fail
 from beehive.bus.router import Kinds

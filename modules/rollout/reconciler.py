@@ -13,10 +13,10 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.copies import ORIGINAL_UID
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError

@@ -6,8 +6,8 @@ so that no report can make a job's status impossible to write.
 
 import re
 
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SKIPPED, SUCCESSFUL
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, SKIPPED, SUCCESSFUL
+from beehive.api.objects.reasons import ReasonCode
 from beehive.text import shortened
 
 ABORTED = ReasonCode.ABORTED

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from beehive.api import limits
-from beehive.api.target_names import name_advice
+from beehive.api.values import limits
+from beehive.api.values.target_names import name_advice
 from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import parse_tagged

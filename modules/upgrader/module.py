@@ -10,10 +10,10 @@ import anyio.abc
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.inventory import HOST_SHUTTING_DOWN
-from beehive.api.nodeupgradejob import ROLL_BACK
-from beehive.api.reasons import ReasonCode
-from beehive.api.work import Pull
+from beehive.api.nodes.inventory import HOST_SHUTTING_DOWN
+from beehive.api.objects.kind_specs import Pull
+from beehive.api.objects.nodeupgradejob import ROLL_BACK
+from beehive.api.objects.reasons import ReasonCode
 from beehive.config import InvalidDropIn
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary

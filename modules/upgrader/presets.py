@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from msgspec import Struct
 
-from beehive.api.kubeadm import KUBERNETES_TARGET
+from modules.rules.kubeadm import KUBERNETES_TARGET
 from modules.upgrader.config import Images, Target
 
 EDGECORE = "edgecore"

@@ -5,8 +5,8 @@ import os
 import re
 from collections.abc import Iterable, Sequence
 
-from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES
-from beehive.api.version import is_version
+from beehive.api.values.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES
+from beehive.api.values.version import is_version
 from beehive.text import shortened
 from modules.upgrader.causes import find_cause
 

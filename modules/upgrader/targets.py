@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from beehive import config as configuration
-from beehive.api.target_names import valid_name
+from beehive.api.values.target_names import valid_name
 from beehive.config import Duration, InvalidDropIn
 from beehive.errors import ConfigError, RejectedError
 from beehive.files import read_bytes

@@ -13,7 +13,7 @@ def offered_parts():
     """Return the entries of `OFFERED_PARTS` in each bus module's `__init__.py`, by the module's import path."""
     offers = {}
     for file in MODULES.glob("*/__init__.py"):
-        if file.parent.name == "clients":
+        if file.parent.name in ("clients", "rules"):
             continue
         assignments = (node for node in ast.parse(file.read_bytes()).body if isinstance(node, ast.Assign))
         values = [node.value for node in assignments if ast.unparse(node.targets[0]) == "OFFERED_PARTS"]

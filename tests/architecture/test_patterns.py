@@ -11,7 +11,7 @@ from re import _compiler, _parser
 
 import pytest
 
-from beehive.api import limits
+from beehive.api.values import limits
 from tests.support.tools.patterns import all_uses, example
 from tests.support.tools.yardstick import grows_linearly
 

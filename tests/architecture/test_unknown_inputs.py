@@ -17,11 +17,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Health
-from beehive.api.kinds import kind_of
-from beehive.api.node import CONTROL_PLANE_LABEL, HOLD, READY_PODS, NodeCondition, NodeStatus
-from beehive.api.noderollout import APPROVAL_PREFIX, RELEASE_ANNOTATION, Stage
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Health
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, HOLD, READY_PODS, NodeCondition, NodeStatus
+from beehive.api.objects.kind_specs import Reboot, TaskJobSpec
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.noderollout import APPROVAL_PREFIX, RELEASE_ANNOTATION, Stage
+from beehive.api.objects.nodeupgradejob import (
     DisruptionBudget,
     LabelSelector,
     NodeUpgradeJobSpec,
@@ -30,7 +31,6 @@ from beehive.api.nodeupgradejob import (
     Verification,
     WaitCondition,
 )
-from beehive.api.work import Reboot, TaskJobSpec
 from beehive.config import Duration
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import Session

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages import tasks, wire
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
 from tests.compat.released import source_is_at_least
@@ -72,7 +72,7 @@ def written() -> dict[str, str]:
 
 
 def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
-    from beehive.api.inventory import Inventory, TargetInfo  # noqa: PLC0415
+    from beehive.api.nodes.inventory import Inventory, TargetInfo  # noqa: PLC0415
 
     named, job = msgspec.structs.replace(spec, target="kubelet"), {"job": "north", "uid": UID}
     back = msgspec.structs.replace(named, rollback=True)
@@ -99,8 +99,8 @@ def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to
 
 
 def _added_in_0_3(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
-    from beehive.api.nodeupgradejob import Build, ImageResult  # noqa: PLC0415
-    from beehive.api.work import ConfigUpdate, Pull, Reboot  # noqa: PLC0415
+    from beehive.api.objects.kind_specs import ConfigUpdate, Pull, Reboot  # noqa: PLC0415
+    from beehive.api.objects.nodeupgradejob import Build, ImageResult  # noqa: PLC0415
 
     def start(**fields: Any) -> bytes:
         return wire.to_edge(StartTask(**attempt, spec=msgspec.structs.replace(spec, **fields), lease_seconds=1.0), *to)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.api.node import Node
-from beehive.api.noderollout import NodeRollout
+from beehive.api.nodes.node import Node
+from beehive.api.objects.noderollout import NodeRollout
 from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import Observed
 from modules.rollout.plan.planner import decide

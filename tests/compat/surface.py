@@ -10,8 +10,8 @@ from typing import Any
 import click
 import yaml
 
-from beehive.api.crd import crd
-from beehive.api.reasons import REASONS
+from beehive.api.crd.upgrade_job_crd import crd
+from beehive.api.objects.reasons import REASONS
 from beehive.config import environment_names
 from beehive.runtime.metrics import KERNEL
 from beehive.runtime.process import sections

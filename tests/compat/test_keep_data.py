@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, RollbackKeepingData
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, RollbackKeepingData
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.attempt.request import request_of, write_request
@@ -23,7 +23,7 @@ SPEC = NodeUpgradeJobSpec(
 )
 READ = """
 import json, sys, msgspec
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.messages.tasks import TaskSpec
 specs = [msgspec.json.decode(text, type=kind) for text, kind in zip(sys.argv[1:], (NodeUpgradeJobSpec, TaskSpec))]
 print(json.dumps([[bool(getattr(spec, "rollback", None)), spec.allow_downgrade, spec.version] for spec in specs]))

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.noderollout import RolloutStatus
+from beehive.api.objects.noderollout import RolloutStatus
 from beehive.environment import from_rfc3339
 from tests.compat.released import RELEASES, Released
 from tests.support.rollouts.cases import SOAK, soaking

@@ -7,8 +7,8 @@ import subprocess
 import msgspec
 import pytest
 
-from beehive.api.convert import converted
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
+from beehive.api.v1alpha1.convert import converted
 from tests.compat import formats, frames
 from tests.compat.internals import internal
 from tests.compat.released import FIRST, RELEASES, MissingCommitError, Released

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from beehive.api.kinds import KINDS, decode_job
+from beehive.api.objects.kinds import KINDS, decode_job
 from modules.upgrader.attempt.record import load_record, save_record
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import Files

@@ -6,9 +6,10 @@ import shutil
 import msgspec
 import pytest
 
-from beehive.api import inventory, noderollout
-from beehive.api.node import Node
-from beehive.api.noderollout_validate import rollout_problems
+from beehive.api.nodes import inventory
+from beehive.api.nodes.node import Node
+from beehive.api.objects import noderollout
+from beehive.api.validation.rollout_rules import rollout_problems
 from modules.clients.images import ImageRequest
 from modules.upgrader import targets
 from modules.upgrader.config import Config, Images, Target

@@ -5,8 +5,8 @@ import re
 import pytest
 import yaml
 
-from beehive.api import limits
-from beehive.api.version import is_newer
+from beehive.api.values import limits
+from beehive.api.values.version import is_newer
 from beehive.config import Source, load
 from beehive.runtime.process import sections
 from modules.registry import MODULES
@@ -80,7 +80,7 @@ def test_released_settings_files_load(release, name):
         ("beehive.journal:Journal.save", {"parameters": "self key record?"}, "fails"),
         ("beehive.journal:Journal.save", {"parameters": "self key"}, "fails"),
         ("beehive.journal:Journal.save", {"parameters": "self record key"}, "order"),
-        ("beehive.api.nodeupgradejob:KIND", {"value": "Other"}, "had the value"),
+        ("beehive.api.objects.nodeupgradejob:KIND", {"value": "Other"}, "had the value"),
         ("beehive.messages.tasks:Hello", {"tag": "tasks.other"}, "had the tag"),
         ("beehive.journal:Journal", {"parameters": "directory"}, "^$"),
     ],

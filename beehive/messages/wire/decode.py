@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from beehive.api.nodeupgradejob import CHECK
+from beehive.api.objects.nodeupgradejob import CHECK
 from beehive.errors import RejectedError
 from beehive.messages.tasks import (
     Downstream,

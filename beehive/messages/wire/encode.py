@@ -5,7 +5,7 @@ from typing import Any
 from msgspec import UNSET, Raw
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ActionResult
+from beehive.api.objects.nodeupgradejob import CHECK, ActionResult
 from beehive.environment import rfc3339
 from beehive.messages.tasks import (
     CancelTask,

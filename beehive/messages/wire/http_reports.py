@@ -11,9 +11,9 @@ from typing import TypeVar
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ActionResult
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ActionResult
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import TaskReport

@@ -6,8 +6,8 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
-from beehive.api.certificates import Certificate, Renewal
-from beehive.api.inventory import (
+from beehive.api.nodes.certificates import Certificate, Renewal
+from beehive.api.nodes.inventory import (
     BURST_LENGTHS,
     MAX_HEALTH_TEXT,
     MAX_RECENT_FAULTS,
@@ -19,7 +19,7 @@ from beehive.api.inventory import (
     RunCounts,
     TargetInfo,
 )
-from beehive.api.rollout_records import is_plausible
+from beehive.api.nodes.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
 

@@ -5,7 +5,7 @@ import re
 import msgspec
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.nodeupgradejob import (
     API_VERSION,
     BACK_UP,
     CHECK,
@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import (
     WAITING_CONFIRMATION,
     ActionResult,
 )
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.reasons import ReasonCode
 from beehive.errors import RejectedError
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from beehive.messages.wire.frame import decoded

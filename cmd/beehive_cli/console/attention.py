@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from beehive.api.attention import Problem
-from beehive.api.attention.model import STATED
 from beehive_cli.console.output import format_duration, relative, wrapped
+from modules.rules.attention import Problem
+from modules.rules.attention.model import STATED
 
 
 def sentence(problem: Problem, now: float) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from beehive.api.noderollout import Check, NodeRolloutSpec
+from beehive.api.objects.noderollout import Check, NodeRolloutSpec
 from beehive.errors import UnavailableError
 from beehive.text import some
 from beehive_cli.console.promql import metric_names

@@ -6,16 +6,15 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
-from beehive.api import agents, noderebootpolicy
-from beehive.api.agents import Stray
-from beehive.api.attention import Objects
-from beehive.api.attention.model import PATIENCE, Unreadable
-from beehive.api.etcd import EtcdState, Turn
-from beehive.api.kinds import KINDS, UPGRADES, JobKind
-from beehive.api.lease import Lease
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes import stray_agents
+from beehive.api.nodes.stray_agents import Stray
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects.etcd import EtcdState, Turn
+from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind
+from beehive.api.objects.lease import Lease
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import parse_time
 from beehive.errors import BeehiveError
 from beehive_cli.console import etcd
@@ -28,6 +27,8 @@ from modules.clients.kube.responses import error_message, succeeded
 from modules.etcdmanager.publish.concerns import state_of
 from modules.etcdmanager.publish.report import Report
 from modules.informer.config import Config
+from modules.rules.attention import Objects
+from modules.rules.attention.model import PATIENCE, Unreadable
 
 T = TypeVar("T")
 NOT_OBSERVED = "Beehive does not observe it in this cluster."
@@ -112,13 +113,13 @@ async def read_records(client: Client, api: Config, report_location: str, now: f
 
 
 async def _read_strays(client: Client, namespace: str) -> tuple[Stray, ...] | Unreadable:
-    where = f"{namespace}/{agents.CONFIG_MAP}"
+    where = f"{namespace}/{stray_agents.CONFIG_MAP}"
     reply = await client.get(etcd.path_of(where))
     if reply.status == 404:  # The notifier warns if it has an agent to list there.
         return ()
     if not succeeded(reply):
         return Unreadable(f"ConfigMap {where}: {error_message(reply)}")
     try:
-        return tuple(agents.decode_strays(msgspec.json.decode(reply.body).get("data") or {}))
+        return tuple(stray_agents.decode_strays(msgspec.json.decode(reply.body).get("data") or {}))
     except ValueError as error:
         return Unreadable(str(error))

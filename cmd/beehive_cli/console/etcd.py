@@ -6,8 +6,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.attention import Objects, Problem, Topic, find_problems
-from beehive.api.etcd import TURN_KEY, Turn, decode_turn
+from beehive.api.objects.etcd import TURN_KEY, Turn, decode_turn
 from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.etcd import QuorumEvaluated
@@ -23,6 +22,7 @@ from modules.etcdmanager.publish.concerns import stale_after, state_of
 from modules.etcdmanager.publish.gate_input import decode, no_verdict, verdict
 from modules.etcdmanager.publish.report import MemberLine, Report
 from modules.etcdmanager.reader import NOBODY_PROBES
+from modules.rules.attention import Objects, Problem, Topic, find_problems
 
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")

@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 
-from beehive.api.etcd import TURN_KEY
+from beehive.api.objects.etcd import TURN_KEY
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import one_line
 from beehive_cli.console.etcd import path_of, stale, stored_report

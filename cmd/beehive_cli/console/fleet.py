@@ -4,13 +4,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple, TypedDict
 
-from beehive.api.attention import Problem
-from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
-from beehive.api.node import Node, version_of
-from beehive.api.version import all_numbers
+from beehive.api.nodes.inventory import DEGRADED, DOWN, UNHEALTHY
+from beehive.api.nodes.node import Node, version_of
+from beehive.api.values.version import all_numbers
 from beehive.environment import rfc3339
 from beehive_cli.console.node.summary import NodeSummary
 from beehive_cli.console.output import relative
+from modules.rules.attention import Problem
 
 _MAX_VERSIONS = 8
 _MAX_TARGETS = 16

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import UPGRADE
+from beehive.api.objects.nodeupgradejob import UPGRADE
 from beehive.environment import rfc3339
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt

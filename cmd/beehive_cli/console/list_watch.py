@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 from beehive.backoff import doubling
 from beehive.errors import UnavailableError
 from beehive_cli.console.resource import Kind, decoded, list_with_version

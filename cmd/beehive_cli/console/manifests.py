@@ -17,19 +17,21 @@ from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive import documents
-from beehive.api import limits, noderebootpolicy, noderollout, v1alpha1, window_spelling
-from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
-from beehive.api.host_warnings import selector_warnings
-from beehive.api.kinds import KINDS, PULLS, REBOOTS, JobKind, decode_spec, spec_struct
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderebootpolicy import RebootPolicySpec
-from beehive.api.noderollout import NodeRolloutSpec
-from beehive.api.noderollout_validate import rollout_warnings
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
-from beehive.api.validate import is_text, kubeedge_problems, printable
-from beehive.api.warnings import spec_warnings
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import KINDS, PULLS, REBOOTS, JobKind, decode_spec, spec_struct
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderebootpolicy import RebootPolicySpec
+from beehive.api.objects.noderollout import NodeRolloutSpec
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJobSpec
+from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
+from beehive.api.validation.job_rules import is_text, kubeedge_problems, printable
+from beehive.api.validation.rollout_rules import rollout_warnings
+from beehive.api.validation.warnings import spec_warnings
+from beehive.api.values import limits, window_spelling
 from beehive.errors import RejectedError
 from modules.admission import validation
+from modules.rules.node_warnings import selector_warnings
 
 Node = yaml.Node
 _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {

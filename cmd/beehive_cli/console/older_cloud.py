@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError
 from modules.clients.kube.client import Client
 from modules.clients.kube.responses import succeeded

@@ -4,8 +4,8 @@ import uuid
 
 import msgspec
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.job import errors as job_errors
 from beehive_cli.console.resource import Kind, Patch, Resource

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from beehive.api import limits
-from beehive.api.meta import ObjectMeta
-from beehive.api.validate import is_text, printable
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.validation.job_rules import is_text, printable
+from beehive.api.values import limits
 from beehive.backoff import doubling
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive_cli.console.older_cloud import refuse_for_older_cloud

@@ -4,17 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.attention import Objects, Problem, find_problems, groups
-from beehive.api.attention.jobs import has_ended, is_orphan, owner_uid
-from beehive.api.attention.model import AGENT, ETCD, NODE
-from beehive.api.attention.results import find_failures
-from beehive.api.etcd import TWO_VOTERS, Turn
-from beehive.api.inventory import HEALTHY, inventory_of
-from beehive.api.kinds import reference
-from beehive.api.node import Node, is_edge
-from beehive.api.selection import matched
-from beehive.api.waits import WaitCode, WaitStatus, waits_of
+from beehive.api.nodes.inventory import HEALTHY, inventory_of
+from beehive.api.nodes.node import Node, is_edge
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.etcd import TWO_VOTERS, Turn
+from beehive.api.objects.kinds import reference
+from beehive.api.objects.waits import WaitCode, WaitStatus, waits_of
 from beehive.text import as_sentence, some
 from beehive_cli.console import etcd, fleet
 from beehive_cli.console.cluster_state import CloudRecords
@@ -23,6 +18,11 @@ from beehive_cli.console.output import since, table, wrapped
 from beehive_cli.console.view import change_of, phase_of
 from beehive_cli.console.waits import describe_waits
 from modules.etcdmanager.publish.report import Report
+from modules.rules.attention import Objects, Problem, find_problems, groups
+from modules.rules.attention.jobs import has_ended, is_orphan, owner_uid
+from modules.rules.attention.model import AGENT, ETCD, NODE
+from modules.rules.attention.results import find_failures
+from modules.rules.selection import matched
 
 _MAX_SHOWN = 3
 _ACTIVE = (

@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from beehive.api import nodeupgradejob as api
-from beehive.api.kinds import UPGRADES, JobKind, outcome_of
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark, RemarkCode, meaning_of
-from beehive.api.remarks.status import remarks_of, warnings_of
-from beehive.api.work import ConfigUpdate, Pull, Reboot, work_of
+from beehive.api.objects import nodeupgradejob as api
+from beehive.api.objects.kind_specs import ConfigUpdate, Pull, Reboot, work_of
+from beehive.api.objects.kinds import UPGRADES, JobKind, outcome_of
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode, meaning_of
+from beehive.api.objects.remarks.status import remarks_of, warnings_of
 from beehive.text import some
 from beehive_cli.console.output import aligned, column_width, cut, parse_time, relative
 from modules.taskmanager.cloud.rules.summary import activity_of, step_of

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from beehive.api.waits import WaitStatus, with_remedy
+from beehive.api.objects.waits import WaitStatus, with_remedy
 from beehive.text import as_sentence, one_line
 from beehive_cli.console.output import relative
 

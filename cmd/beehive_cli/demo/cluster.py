@@ -11,15 +11,15 @@ from typing import Any
 import httpx
 import msgspec
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.crd import crd
-from beehive.api.kind_crd import kind_crd
-from beehive.api.kinds import CONFIG_UPDATES, REBOOTS, UPGRADES, JobKind, decode_job
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderebootpolicy_crd import policy_crd
-from beehive.api.noderollout import NodeRollout
-from beehive.api.noderollout_crd import rollout_crd
-from beehive.api.nodeupgradejob import API_VERSION, NodeUpgradeJob
+from beehive.api.crd.kind_crd import kind_crd
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.crd.noderollout_crd import rollout_crd
+from beehive.api.crd.upgrade_job_crd import crd
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import CONFIG_UPDATES, REBOOTS, UPGRADES, JobKind, decode_job
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import API_VERSION, NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from beehive.interpreter import module_command
 from beehive_cli.demo.certificate import write_certificate

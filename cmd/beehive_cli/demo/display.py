@@ -10,8 +10,8 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
-from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive_cli.console.drawing import EscapingConsole
 from beehive_cli.console.view import COLOURS, Row, fitted, lines, message_of, row, whole
 

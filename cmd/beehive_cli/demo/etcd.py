@@ -5,10 +5,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from beehive.api import nodeupgradejob as api
-from beehive.api.node import ETCD_LABEL
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.reasons import ReasonCode
+from beehive.api.nodes.node import ETCD_LABEL
+from beehive.api.objects import nodeupgradejob as api
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.reasons import ReasonCode
 from beehive.errors import RuntimeFailedError
 from beehive_cli.console import etcd as status
 from beehive_cli.console.output import columns

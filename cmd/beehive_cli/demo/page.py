@@ -4,7 +4,7 @@ import contextlib
 import re
 from collections.abc import Callable, Iterator
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from beehive_cli.demo import hints
 from beehive_cli.demo.children import COMMAND, Child, wait_until
 from beehive_cli.demo.cluster import Cluster

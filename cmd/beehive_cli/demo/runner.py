@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api import nodeupgradejob as api
-from beehive.api.kinds import CONFIG_UPDATES, UPGRADES
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects import nodeupgradejob as api
+from beehive.api.objects.kinds import CONFIG_UPDATES, UPGRADES
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cluster import Cluster

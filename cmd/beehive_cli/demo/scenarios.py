@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api import nodeupgradejob as api
+from beehive.api.objects import nodeupgradejob as api
 
 OLD = "v1.22.0"
 NEW = "v1.23.0"

@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api import noderollout as api
-from beehive.api.noderollout import NodeRollout
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
 from beehive.errors import RuntimeFailedError
 from beehive_cli.console.rollout import actions
 from beehive_cli.demo.hosts import Host

@@ -11,10 +11,10 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
-from beehive.api.waits import WaitCode, waits_of
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.waits import WaitCode, waits_of
 from beehive_cli.console.waits import describe_waits
 from beehive_cli.demo.children import wait_until
 from beehive_cli.demo.cluster import NAMESPACE, Cluster

@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from beehive.api.version import is_version
+from beehive.api.values.version import is_version
 from beehive_cli.installer.layout import link_text
 from modules.upgrader.host.interface import Files, digest_of_tree, is_agent_tree, selinux, walk
 

@@ -6,7 +6,7 @@ import anyio
 import msgspec
 from msgspec import Struct
 
-from beehive.api.kinds import CONFIG_UPDATES
+from beehive.api.objects.kinds import CONFIG_UPDATES
 from beehive.errors import UnavailableError
 from modules.clients.kube.client import Client
 from modules.clients.kube.responses import succeeded

@@ -11,13 +11,13 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.kinds import kind_of, reference
-from beehive.api.node import Node, hold_of
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.work import summary_of
+from beehive.api.nodes.node import Node, hold_of
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kind_specs import summary_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console import reboot_policy

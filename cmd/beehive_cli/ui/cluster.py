@@ -8,13 +8,11 @@ import anyio
 from anyio.abc import TaskGroup
 from msgspec import Struct
 
-from beehive.api.attention import Objects
-from beehive.api.attention.model import Unreadable
-from beehive.api.kinds import KINDS, OPTIONAL_KINDS, reference
-from beehive.api.node import Node
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import KINDS, OPTIONAL_KINDS, reference
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
 from beehive.errors import UnavailableError
 from beehive_cli.console.cluster_state import CloudRecords, read_records
@@ -24,6 +22,8 @@ from modules.clients.kube.kinds import JOBS, NODES, REBOOT_POLICIES, ROLLOUTS, K
 from modules.clients.kube.optional import OptionalKind
 from modules.clients.kube.reflector import Reflector
 from modules.informer.config import Config
+from modules.rules.attention import Objects
+from modules.rules.attention.model import Unreadable
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout, NodeRebootPolicy)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))

@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api.tolerance import tolerance
+from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
 from beehive_cli.console.job import build as job_build
 from beehive_cli.console.job.build import Manifest

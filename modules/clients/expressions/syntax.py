@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from types import ModuleType
 from typing import Any
 
-from beehive.api.field_errors import FieldError
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.validation.field_errors import FieldError
 from beehive.settings import did_you_mean
 from modules.clients.expressions.tokens import Group, groups_in, split
 

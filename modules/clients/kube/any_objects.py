@@ -6,7 +6,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from msgspec import Raw, Struct
 
-from beehive.api.nodeupgradejob import LabelSelector, ObjectSelection
+from beehive.api.objects.nodeupgradejob import LabelSelector, ObjectSelection
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.kubernetes import Rejected, Unreachable
 from beehive.messages.workloads import Objects

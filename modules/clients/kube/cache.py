@@ -9,7 +9,7 @@ from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.meta import ObjectMeta
 
 
 class HasMetadata(Protocol):

@@ -7,7 +7,7 @@ another CRD rejects the whole write. With Beehive's CRD, the extra operation has
 release rejects a write in the same way if it lacks one of the written fields.
 """
 
-from beehive.api.kinds import UPGRADES, JobKind
+from beehive.api.objects.kinds import UPGRADES, JobKind
 from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, PatchOperation, Rejected
 
 STRICT = {"fieldValidation": "Strict"}

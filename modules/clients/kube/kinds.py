@@ -9,13 +9,13 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import force_setattr, replace
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.kinds import UPGRADES, JobKind, decode_job
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeCondition
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
+from beehive.api.nodes.node import Node, NodeCondition
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import UPGRADES, JobKind, decode_job
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
 from modules.clients.kube.cache import HasMetadata
 
 T = TypeVar("T", bound=HasMetadata)

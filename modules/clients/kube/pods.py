@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import LabelSelector
-from beehive.api.selection import matches
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.messages.drain import NodePod
+from modules.rules.selection import matches
 
 BUDGETS = "/apis/policy/v1/poddisruptionbudgets"
 _MIRROR = "kubernetes.io/config.mirror"

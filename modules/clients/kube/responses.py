@@ -8,7 +8,7 @@ from email.utils import parsedate_to_datetime
 import msgspec
 from msgspec import Struct
 
-from beehive.api.meta import Status
+from beehive.api.objects.meta import Status
 from beehive.messages.kubernetes import Conflict, NotFound, Rejected, Unreachable
 from beehive.text import shortened
 from modules.clients.kube import crd_check

@@ -7,8 +7,8 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from beehive.api.etcd import TURN_KEY
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.etcd import TURN_KEY
+from beehive.api.objects.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
     GetConfigMap,

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
-from beehive.api.rollout_records import release_of
-from beehive.api.work import Pull, work_of
+from beehive.api.nodes.rollout_records import release_of
+from beehive.api.objects.kind_specs import Pull, work_of
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import (
     Repository,

@@ -1,9 +1,9 @@
-"""An observer's I/O around the turn, which the removal of a live voter needs. `beehive.api.turn` decides."""
+"""An observer's I/O around the turn, which the removal of a live voter needs. `modules.rules.etcd_turn` decides."""
 
-from beehive.api.etcd import Turn, decode_turn
-from beehive.api.turn import RemovalDue, RemovalsSeen, Swap, TurnState, step
+from beehive.api.objects.etcd import Turn, decode_turn
 from beehive.messages.kubernetes import SwapTurn, Unreachable
 from beehive.module import Endpoint
+from modules.rules.etcd_turn import RemovalDue, RemovalsSeen, Swap, TurnState, step
 
 
 class RemovalTurn:

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.decide.members import LEADER_MISSING, OBSERVER_STALE, VOTER, Evaluation, MemberState
 from modules.etcdmanager.decide.next_change import RemovalPlan

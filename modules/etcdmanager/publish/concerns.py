@@ -1,10 +1,10 @@
-"""List what a report shows that may need a person. `beehive.api.attention` decides whether it does."""
+"""List what a report shows that may need a person. `modules.rules.attention` decides whether it does."""
 
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from beehive.api.etcd import Concern, ConcernCode, EtcdState, Turn
+from beehive.api.objects.etcd import Concern, ConcernCode, EtcdState, Turn
 from beehive.environment import parse_time
 from modules.etcdmanager.decide.voter_checks import COUNTING
 from modules.etcdmanager.publish.gate_input import lifetime, probed_at

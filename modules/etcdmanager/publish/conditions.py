@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from beehive.api.node import Node, NodeCondition
+from beehive.api.nodes.node import Node, NodeCondition
 from beehive.environment import from_rfc3339, rfc3339
 from modules.etcdmanager.decide.members import MemberState
 

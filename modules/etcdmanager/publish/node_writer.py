@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.node import Node, NodeCondition
+from beehive.api.nodes.node import Node, NodeCondition
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
     Conflict,

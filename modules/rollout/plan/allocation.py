@@ -15,10 +15,10 @@ from collections.abc import Set as AbstractSet
 from itertools import chain, groupby, islice
 from typing import NamedTuple
 
-from beehive.api import noderollout as api
-from beehive.api.noderollout import Stage, StageStatus
-from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
-from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Stage, StageStatus
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
+from beehive.api.validation.rollout_rules import RESERVED_STAGES, percentage
 from modules.rollout.plan import classify
 from modules.rollout.plan.classify import CHANGED, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.spread import Spread

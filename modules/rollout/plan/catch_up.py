@@ -8,12 +8,11 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from beehive.api.attention import missed_windows
-from beehive.api.node import Node
-from beehive.api.noderollout import CATCH_UP_STAGE, Failure
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.version import is_newer
-from beehive.api.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.noderollout import CATCH_UP_STAGE, Failure
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.values.version import is_newer
 from beehive.text import listed
 from modules.rollout.plan.classify import (
     AFTER_SERVERS,
@@ -44,6 +43,7 @@ from modules.rollout.plan.next_job import (
 )
 from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers, wait_for_source
 from modules.rollout.plan.verdicts import Finding
+from modules.rules.attention import missed_windows
 
 
 def revert(snapshot: Snapshot) -> Step | None:

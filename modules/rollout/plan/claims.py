@@ -2,13 +2,13 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from beehive.api.inventory import target_of
-from beehive.api.node import Node
-from beehive.api.noderollout import NodeRollout
-from beehive.api.selection import selected
-from beehive.api.skew import changes_kubernetes, is_control_plane
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.noderollout import NodeRollout
 from beehive.text import listed
 from modules.rollout.plan.model import Claim
+from modules.rules.selection import selected
+from modules.rules.skew import changes_kubernetes, is_control_plane
 
 
 def claims(rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node]) -> dict[str, Claim]:

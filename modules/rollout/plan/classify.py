@@ -13,19 +13,17 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from beehive.api import installation, skew
-from beehive.api import noderollout as api
-from beehive.api import nodeupgradejob as job_api
-from beehive.api.installation import Installation
-from beehive.api.inventory import inventory_of, running_version
-from beehive.api.node import Node, hold_of, is_ready, readiness_stamp, ready_changed_at
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.presence import Presence
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_records import reason_of
-from beehive.api.selection import matches
-from beehive.api.version import is_newer, same
+from beehive.api.nodes import installed_release
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import inventory_of, running_version
+from beehive.api.nodes.node import Node, hold_of, is_ready, readiness_stamp, ready_changed_at
+from beehive.api.nodes.rollout_records import reason_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.version import is_newer, same
 from beehive.messages.tasks import TaskSpec, required_features
 from modules.rollout.plan import retries, servers
 from modules.rollout.plan.fact_index import FactIndex
@@ -36,6 +34,9 @@ from modules.rollout.plan.revision import as_revision, is_part_of, list_failed_p
 from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex
 from modules.rollout.plan.via import Via
+from modules.rules import skew
+from modules.rules.selection import matches
+from modules.rules.soak.presence import Presence
 
 UPDATED = "Updated"
 IN_PROGRESS = "InProgress"
@@ -277,7 +278,7 @@ class Snapshot:
 
         # The node must still run what the attempt has left, or else somebody has changed it since. An attempt that has
         # not succeeded may have left either version.
-        has_succeeded = record.result == installation.SUCCEEDED
+        has_succeeded = record.result == installed_release.SUCCEEDED
         installed = (record.runs,) if has_succeeded else (record.version, record.from_version)
         return record.way_back if any(same(seen.version, version) for version in installed) else ""
 
@@ -285,7 +286,9 @@ class Snapshot:
         """Return whether the node runs a version that this rollout has installed, in any revision."""
         seen = self.nodes[name]
         records = filter(None, (seen.record, seen.last_success))
-        return any(record.result == installation.SUCCEEDED and same(seen.version, record.runs) for record in records)
+        return any(
+            record.result == installed_release.SUCCEEDED and same(seen.version, record.runs) for record in records
+        )
 
     def is_reverting(self, name: str) -> bool:
         """Return whether the template's version is the one from which an abandoned release has taken the node."""
@@ -312,7 +315,7 @@ class Snapshot:
             is_from_record = any(
                 same(seen.version, version) for version in (record.version, record.from_version, record.runs)
             )
-            is_repeated = record.result != installation.SUCCEEDED and same(wanted, record.version)
+            is_repeated = record.result != installed_release.SUCCEEDED and same(wanted, record.version)
             if is_from_record and (is_repeated or same(wanted, record.previous)):
                 return True
         return False
@@ -431,23 +434,23 @@ class Snapshot:
 
         # The node runs the version. That is a success, unless its attempt has failed and it has not recovered.
         if self._is_at_version(seen.version):
-            if attempt_result != installation.FAILED or _has_recovered(seen, record):
+            if attempt_result != installed_release.FAILED or _has_recovered(seen, record):
                 return UPDATED
             return SILENT if seen.may_still_report else FAILED
 
         # A node that was rolled back stays so until a retry. It also does while a later attempt repeats the undo.
         if record.rollback:
             is_undoing = self.status.failure is not None and self.status.failure.returns_nodes
-            return RETURNED if record.result == installation.SUCCEEDED and (attempt_result or is_undoing) else None
+            return RETURNED if record.result == installed_release.SUCCEEDED and (attempt_result or is_undoing) else None
 
         # The node lacks the version because of how its attempt has ended. None lets it be started again.
         if attempt_result and retries.is_temporary(record):
             return RETRYING if seen.is_backing_off else None
-        if attempt_result == installation.FAILED and seen.was_out_of_touch:
+        if attempt_result == installed_release.FAILED and seen.was_out_of_touch:
             return SILENT if seen.may_still_report else None  # A host that returns without a result is started again.
-        if attempt_result == installation.FAILED:
+        if attempt_result == installed_release.FAILED:
             return FAILED
-        return DECLINED if attempt_result == installation.DECLINED else None
+        return DECLINED if attempt_result == installed_release.DECLINED else None
 
     def _classify_skew(self, seen: ObservedNode) -> str | None:
         """Return the state of a node that Kubernetes' version skew keeps from the version, or None."""

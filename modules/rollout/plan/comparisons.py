@@ -10,14 +10,14 @@ from itertools import takewhile
 
 from msgspec.structs import replace
 
-from beehive.api import blame, proof
-from beehive.api import noderollout as api
-from beehive.api.inventory import BURST_LENGTHS, CRASHES, ChangeCounts, Health, is_connected
-from beehive.api.noderollout import Comparison
-from beehive.api.usual import CHANCE, count_excess
-from beehive.api.version import same
+from beehive.api.nodes.inventory import BURST_LENGTHS, CRASHES, ChangeCounts, Health, is_connected
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Comparison
+from beehive.api.values.version import same
 from modules.rollout.plan.classify import IN_PROGRESS, UPDATED, Snapshot
 from modules.rollout.plan.observe import ObservedNode
+from modules.rules.soak import failure_history, running_time
+from modules.rules.soak.usual_rate import CHANCE, count_excess
 
 _MAX_KEPT = 500
 _MAX_OTHERS = 20
@@ -51,7 +51,7 @@ def update(snapshot: Snapshot) -> dict[str, Comparison]:
     updated = snapshot.index.by_state[UPDATED]
     kept = {stored.name: stored for stored in snapshot.status.comparisons or () if stored.name in updated}
     healths = ((name, snapshot.nodes[name].health) for name in sorted(snapshot.facts.troubled & updated))
-    failed = {name: health for name, health in healths if health and health.failure_kind in blame.FAULTS}
+    failed = {name: health for name, health in healths if health and health.failure_kind in failure_history.FAULTS}
     kept |= {name: replace(kept[name], asked_at=0) for name in kept.keys() - failed.keys()}
     if failed and not snapshot.status.failure:
         _compare_all(snapshot, kept, failed)
@@ -87,15 +87,15 @@ def find_missing_seconds(snapshot: Snapshot, entry: Comparison, counts: ChangeCo
     """Return the running time that ends a host's doubt, by the soak of its stage, or without one by the longest."""
     soaks = {stage.name: stage.soak_seconds for stage in snapshot.rollout.spec.all_stages()}
     soak = soaks.get(snapshot.index.nodes[entry.name].stage or "") or snapshot.longest_soak
-    return blame.missing_seconds(counts, entry.shared, soak)
+    return failure_history.missing_seconds(counts, entry.shared, soak)
 
 
 def _note_recovery(snapshot: Snapshot, entry: Comparison, health: Health) -> Comparison:
     if health.counts is None:
         return entry
-    entry = replace(entry, is_predicted=not entry.is_blamed and blame.is_predicted(health.counts))
+    entry = replace(entry, is_predicted=not entry.is_blamed and failure_history.is_predicted(health.counts))
     if entry.is_blamed:
-        return replace(entry, recovered=proof.missing_recovery(health.counts, snapshot.longest_soak) <= 0)
+        return replace(entry, recovered=running_time.missing_recovery(health.counts, snapshot.longest_soak) <= 0)
     is_clean = not entry.needs_person and find_missing_seconds(snapshot, entry, health.counts) <= 0
     return replace(entry, recovered=is_clean and (entry.recovered or not health.is_broken))
 
@@ -122,11 +122,11 @@ class _Judge:
             if entry.counted or entry.is_blamed:
                 return entry
             return replace(entry, asked_at=0 if is_overdue else asked_at, is_blamed=is_overdue)
-        counted = {kind: getattr(health.counts.since, kind) for kind in blame.FAULTS}
+        counted = {kind: getattr(health.counts.since, kind) for kind in failure_history.FAULTS}
         if counted != entry.counted:
             # Another host may notice the same outage a little later.
-            began = min([asked_at, *blame.list_times(health, *blame.FAULTS)[-1:]])
-            known_at = began + blame.SAME_TIME
+            began = min([asked_at, *failure_history.list_times(health, *failure_history.FAULTS)[-1:]])
+            known_at = began + failure_history.SAME_TIME
             others = [other for other in self._others if other.counts and other.asked_at >= known_at]
             peers = self._list_peers(entry.name)
             awaits_peers = bool(peers) and (self._now < known_at or any(peer.owes_counts for peer in peers))
@@ -169,15 +169,15 @@ class _Judge:
         has_unanswered = len(others) < len(self._others)
         # An agent of 0.7.0 counts no failures by kind, which does not show that it has had none.
         others = [other for other in others if other.counts and other.counts.since.detailed_seconds]
-        witnesses, for_outage = (peers, blame.NOT_COMPARED) if peers else (others, blame.SHARED)
+        witnesses, for_outage = (peers, failure_history.NOT_COMPARED) if peers else (others, failure_history.SHARED)
         shared = dict(entry.shared)
         needs_person = entry.needs_person
         excuses = []
-        for kind in blame.FAULTS:
+        for kind in failure_history.FAULTS:
             new = getattr(health.counts.since, kind) - entry.counted.get(kind, 0)
             if new <= 0:
                 continue
-            alike = blame.count_shared(kind, new, health, witnesses)
+            alike = failure_history.count_shared(kind, new, health, witnesses)
             shared[kind] = shared.get(kind, 0) + alike
             if alike == new:
                 excuses.append(for_outage)
@@ -187,8 +187,8 @@ class _Judge:
                 excuses.append(excuse)
                 needs_person |= not history.is_habit
             else:
-                is_unknown = blame.cannot_compare(kind, health, others, has_unanswered=has_unanswered)
-                excuses.append(blame.NOT_COMPARED if is_unknown else "")
+                is_unknown = failure_history.cannot_compare(kind, health, others, has_unanswered=has_unanswered)
+                excuses.append(failure_history.NOT_COMPARED if is_unknown else "")
         if not excuses and entry.counted:  # A power cut has lost some counts.
             return entry
         if not excuses or not all(excuses) or (entry.is_blamed and not entry.recovered):
@@ -200,11 +200,11 @@ class _Judge:
 
     def _find_history(
         self, kind: str, counts: ChangeCounts, shared: int, others: Sequence[Health]
-    ) -> tuple[str, blame.History] | None:
+    ) -> tuple[str, failure_history.History] | None:
         """Return the excuse and the history that may explain the host's failures, a habit if there is one."""
         fleet_seconds = counts.since.seconds * len(self._snapshot.index.by_state[UPDATED])
         matches = []
-        for excuse, history in blame.list_histories(kind, counts, others):
+        for excuse, history in failure_history.list_histories(kind, counts, others):
             # One crash on each canary may be chance for each of them, but not for all together.
             excess = count_excess(self._crashed_hosts, fleet_seconds, history.failures, history.seconds)
             if history.may_explain(counts.since, shared) and (kind != CRASHES or excess <= CHANCE):
@@ -221,6 +221,6 @@ def _note_outage(entry: Comparison, counts: ChangeCounts) -> Comparison:
 
 def _with_history(entry: Comparison, counts: ChangeCounts) -> Comparison:
     """Keep what the failures were compared with, for `beehive rollout describe`."""
-    histories = (blame.History.of(kind, counts.past) for kind in blame.FAULTS)
+    histories = (failure_history.History.of(kind, counts.past) for kind in failure_history.FAULTS)
     earlier = {history.kind: history.occasions or 1 for history in histories if history.failures}
-    return replace(entry, earlier=earlier, earlier_days=(counts.past.seconds + counts.past.away) // proof.DAY)
+    return replace(entry, earlier=earlier, earlier_days=(counts.past.seconds + counts.past.away) // running_time.DAY)

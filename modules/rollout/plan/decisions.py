@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from beehive.api.attention import inconclusive
-from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_reasons import RolloutReason
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import Step, waiting_step
+from modules.rules.attention import inconclusive
 
 
 def find_hold(snapshot: Snapshot) -> Step | None:

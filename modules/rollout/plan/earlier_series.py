@@ -5,8 +5,8 @@ import re
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.noderollout import EarlierSeries, RolloutStatus
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import EarlierSeries, RolloutStatus
 from beehive.environment import rfc3339
 from modules.rollout.plan.classify import FAILED, IN_PROGRESS, SILENT, UPDATED, Snapshot
 from modules.rollout.plan.model import CheckResult

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from beehive.api import noderollout as api
-from beehive.api.meta import condition
-from beehive.api.noderollout import NodeRollout, RolloutStatus, StageStatus
-from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus, StageStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.messages.kubernetes import RecordEvent
 
 _WARNING_PHASES = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)

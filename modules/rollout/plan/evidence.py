@@ -7,15 +7,12 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api import proof
-from beehive.api.node import hold_of
-from beehive.api.noderollout import Failure, StageStatus
-from beehive.api.presence import Presence
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.tolerance import Usage, weigh
-from beehive.api.waits import WaitCode, wait_of
-from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
+from beehive.api.nodes.node import hold_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Failure, StageStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, wait_of
+from beehive.api.values.tolerance import Usage, weigh
 from beehive.messages.tasks import WatchHealth
 from beehive.text import listed
 from modules.rollout.plan.allocation import Share
@@ -24,6 +21,9 @@ from modules.rollout.plan.comparisons import list_witnesses
 from modules.rollout.plan.decisions import wait_for_person
 from modules.rollout.plan.model import Step, earliest
 from modules.rollout.plan.verdicts import Finding, Verdict, judge_after_stage, judge_present_state, judge_readiness
+from modules.rules.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
+from modules.rules.soak import running_time
+from modules.rules.soak.presence import Presence
 
 _COUNTED_IF_HELD = (Finding.RUNNING, Finding.PROVED, Finding.ASKED, Finding.BAD)
 _MAX_REMEMBERED = 1000
@@ -220,5 +220,5 @@ def find_patience(snapshot: Snapshot, doubted: Iterable[str]) -> float:
 
     That is their usual absence, and the two soaks that a host needs after a single unexpected interruption.
     """
-    absence = max(proof.usual_absence(snapshot.nodes[name].health) for name in doubted)
+    absence = max(running_time.usual_absence(snapshot.nodes[name].health) for name in doubted)
     return absence + 2 * snapshot.longest_soak + WATCH_MARGIN

@@ -7,9 +7,9 @@ nodes whose Node or session has changed, and this index finds the others.
 import math
 from collections.abc import Iterable, Iterator, Sequence
 
-from beehive.api.node import Node
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.nodes.node import Node
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from modules.rollout.plan.jobs import OwnedJob, list_entries
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode, observe_node

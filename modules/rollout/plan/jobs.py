@@ -10,10 +10,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from beehive.api import noderollout as api
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.rollout_records import release_of, selector_annotation
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -24,7 +25,6 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.rollout_records import release_of, selector_annotation
 from beehive.environment import parse_time
 from modules.rollout.plan.model import JobChange, Step
 

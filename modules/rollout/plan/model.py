@@ -5,10 +5,10 @@ from collections.abc import Set as AbstractSet
 
 from msgspec import Struct
 
-from beehive.api.node import Node
-from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.waits import WaitStatus, wait_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.waits import WaitStatus, wait_of
 from beehive.messages.tasks import WatchHealth
 
 

@@ -7,15 +7,15 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.meta import condition
-from beehive.api.noderollout import Failure
-from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.rollout_records import JobRelease
-from beehive.api.tolerance import Usage
-from beehive.api.version import is_newer
-from beehive.api.waits import WaitCode, WaitStatus, wait_of, waits_of
+from beehive.api.nodes.rollout_records import JobRelease
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import Failure
+from beehive.api.objects.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of, waits_of
+from beehive.api.values.tolerance import Usage
+from beehive.api.values.version import is_newer
 from beehive.text import listed
 from modules.rollout.plan import retries
 from modules.rollout.plan.classify import Snapshot

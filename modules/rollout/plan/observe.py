@@ -11,22 +11,22 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api import nodeupgradejob as job_api
-from beehive.api.health import health_of, latest_inventory
-from beehive.api.installation import SUCCEEDED, Installation
-from beehive.api.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
-from beehive.api.kubeadm import upgrades_control_plane
-from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import Node, has_cordon, is_ready
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeEntry
-from beehive.api.presence import Presence, find_presence, is_absent, judge_absence
-from beehive.api.rollout_records import installation_key, installation_of, installation_on
-from beehive.api.version import is_newer, same
+from beehive.api.nodes.installed_release import SUCCEEDED, Installation
+from beehive.api.nodes.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
+from beehive.api.nodes.node import Node, has_cordon, is_ready
+from beehive.api.nodes.rollout_records import installation_key, installation_of, installation_on
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeEntry
+from beehive.api.values.limits import MAX_VERSION_LENGTH
+from beehive.api.values.version import is_newer, same
 from beehive.environment import parse_time
 from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Observed, earliest
+from modules.rules.health import health_of, latest_inventory
+from modules.rules.kubeadm import upgrades_control_plane
+from modules.rules.soak.presence import Presence, find_presence, is_absent, judge_absence
 
 _REPORT_DELAY = 300.0
 """Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""

@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.noderollout import NodeRollout, Offer, Releases
-from beehive.api.tag_range import read_range
-from beehive.api.version import canonical, is_any_version, same, shape_of
-from beehive.api.version_range import distribution_of, is_later, release_order
+from beehive.api.objects.noderollout import NodeRollout, Offer, Releases
+from beehive.api.values.tag_range import read_range
+from beehive.api.values.version import canonical, is_any_version, same, shape_of
+from beehive.api.values.version_range import distribution_of, is_later, release_order
 from beehive.environment import parse_time, rfc3339
 from modules.clients.oci.reference import parse_repository
 from modules.rollout.plan.model import ChannelLookup, ImageLookup, Lookup, LookupResult, Observed, TagsLookup

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import proof
-from beehive.api.inventory import Counts, Health, RunCounts
-from beehive.api.noderollout import NodeSoak
-from beehive.api.presence import Presence, find_departure
+from beehive.api.nodes.inventory import Counts, Health, RunCounts
+from beehive.api.objects.noderollout import NodeSoak
 from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan.observe import ObservedNode
+from modules.rules.soak import running_time
+from modules.rules.soak.presence import Presence, find_departure
 
 
 class Reading(NamedTuple):
@@ -57,8 +57,8 @@ class Reader(NamedTuple):
 
     def _apply(self, memory: NodeSoak, counts: RunCounts, counted_at: float) -> tuple[float, NodeSoak]:
         """Return when the host has its proof if it keeps running, and the memory with what the counts show."""
-        missing = proof.missing_seconds(counts, self.length)
-        excess = proof.describe_excess(counts, self.length) if missing > 0 else None
+        missing = running_time.missing_seconds(counts, self.length)
+        excess = running_time.describe_excess(counts, self.length) if missing > 0 else None
         return counted_at + missing, replace(memory, proved=memory.proved and missing <= 0, excess=excess or "")
 
     def _for_downgrade(self, memory: NodeSoak, missing: float) -> NodeSoak:
@@ -72,7 +72,7 @@ def time_recovery(
 ) -> tuple[NodeSoak, float]:
     """Return what to remember of a failed host, and when it will have recovered if it keeps running."""
     if health.counts:
-        missing = proof.missing_recovery(health.counts, length)
+        missing = running_time.missing_recovery(health.counts, length)
         return replace(clock, recovered=clock.recovered and missing <= 0), health.asked_at + missing
     if clock.failed_at < health.failed_at and (health.asked_at or health.failed_at <= now):
         clock = NodeSoak(name=clock.name, failed_at=max(int(now), health.failed_at))

@@ -4,14 +4,13 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.attention.rollouts import with_progress_time
-from beehive.api.node import hold_of
-from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
-from beehive.api.noderollout_validate import stored_problems, unlimited_stages
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.tolerance import weigh
+from beehive.api.nodes.node import hold_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.validation.rollout_rules import stored_problems, unlimited_stages
+from beehive.api.values.tolerance import weigh
 from beehive.environment import parse_time, rfc3339
 from beehive.text import listed, one_line
 from modules.rollout.plan import (
@@ -36,6 +35,7 @@ from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
 from modules.rollout.plan.verdicts import Finding
+from modules.rules.attention.rollouts import with_progress_time
 
 _ROLLED_BACK_FOR = (RolloutReason.TOO_MANY_FAILURES, RolloutReason.NODES_UNHEALTHY, api.CHECK_FAILED)
 """The failures that say something about the version, unlike what a person did to a job or to a node."""

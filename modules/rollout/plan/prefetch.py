@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from beehive.api import noderollout as api
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderollout import RolloutStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import RolloutStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from modules.rollout.plan.allocation import Share, choose, is_candidate
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, MAX_OPEN, has_template, prefetch_job_name

@@ -1,8 +1,8 @@
 """Choose the finished jobs to delete. No decision needs them, so they are kept only for people to read."""
 
-from beehive.api.noderollout import CATCH_UP_STAGE
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.noderollout import CATCH_UP_STAGE
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.reasons import ReasonCode
 from modules.rollout.plan.classify import DECLINED, FAILED, SILENT, Snapshot
 from modules.rollout.plan.jobs import OwnedJob, list_entries
 

@@ -17,22 +17,22 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api import skew
-from beehive.api.installation import Installation
-from beehive.api.inventory import running_version, target_of
-from beehive.api.meta import Condition, set_condition
-from beehive.api.node import hold_of, is_ready
-from beehive.api.noderollout import NodeRollout, Offer, ProvedImage, Releases, RolloutStatus
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.rollout_records import installation_key, installation_on
-from beehive.api.version import canonical, image_tag, is_newer, same
-from beehive.api.version_range import is_later, release_order
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import running_version, target_of
+from beehive.api.nodes.node import hold_of, is_ready
+from beehive.api.nodes.rollout_records import installation_key, installation_on
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import Condition, set_condition
+from beehive.api.objects.noderollout import NodeRollout, Offer, ProvedImage, Releases, RolloutStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.values.version import canonical, image_tag, is_newer, same
+from beehive.api.values.version_range import is_later, release_order
 from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import offers, servers
 from modules.rollout.plan.model import Claim, Lookup, LookupResult, Observed, earliest
 from modules.rollout.plan.revision import is_unstarted
+from modules.rules import skew
 
 _MAX_PROVED = 50
 _IDLE_REASONS = (RolloutReason.NO_NODE_UPGRADED, RolloutReason.RELEASE_WITHDRAWN)

@@ -6,7 +6,7 @@ stays broken says nothing about the new release, as its data may be damaged. It 
 
 from msgspec.structs import replace
 
-from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_reasons import RolloutReason
 from modules.rollout.plan.classify import FAILED, UPDATED, Snapshot
 from modules.rollout.plan.evidence import weigh_hosts
 from modules.rollout.plan.model import Step, waiting_step

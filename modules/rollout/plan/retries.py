@@ -1,11 +1,11 @@
 """Decide which results of a node's attempt say nothing about the release, and when such a node is tried again."""
 
-from beehive.api import installation
-from beehive.api.installation import Installation
-from beehive.api.inventory import connection_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import SKIPPED, NodeEntry
-from beehive.api.reasons import ReasonCode
+from beehive.api.nodes import installed_release
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import connection_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry
+from beehive.api.objects.reasons import ReasonCode
 from beehive.environment import parse_time
 
 RETRIES_IN_PLACE = 5
@@ -44,7 +44,7 @@ _REPORT_DELAY = 600.0
 
 def is_temporary(record: Installation) -> bool:
     """Return whether the attempt has changed nothing, and may succeed if it is repeated."""
-    return not record.rollback and record.result != installation.SUCCEEDED and record.reason_code in _TEMPORARY
+    return not record.rollback and record.result != installed_release.SUCCEEDED and record.reason_code in _TEMPORARY
 
 
 def find_retry_time(record: Installation | None) -> float | None:
@@ -68,7 +68,7 @@ def find_report_deadline(record: Installation | None, node: Node, *, is_absent: 
     The deadline is infinite while the host is absent or its Node is still being verified. Once the host has connected
     again after the failure, it has `_REPORT_DELAY` seconds.
     """
-    if record is None or record.result != installation.FAILED:
+    if record is None or record.result != installed_release.FAILED:
         return None
     if record.reason_code == ReasonCode.VERIFYING or (is_absent and record.reason_code in _UNDECIDED):
         return float("inf")

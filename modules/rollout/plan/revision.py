@@ -4,15 +4,15 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.copies import ORIGINAL_UID, is_copy
-from beehive.api.installation import SUCCEEDED, Installation
-from beehive.api.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.rollout_records import release_of
-from beehive.api.version import canonical, same
-from beehive.api.version_range import is_later
+from beehive.api.nodes.installed_release import SUCCEEDED, Installation
+from beehive.api.nodes.rollout_records import release_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.restored import ORIGINAL_UID, is_copy
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.values.version import canonical, same
+from beehive.api.values.version_range import is_later
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.observe import ObservedNode
 from modules.rollout.plan.warnings import update_warnings

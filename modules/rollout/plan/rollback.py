@@ -10,23 +10,23 @@ from itertools import islice, takewhile
 
 from msgspec.structs import replace
 
-from beehive.api import installation
-from beehive.api import nodeupgradejob as job_api
-from beehive.api.inventory import is_connected
-from beehive.api.kubeadm import NO_WAY_BACK
-from beehive.api.node import hold_of, is_ready
-from beehive.api.noderollout import ROLLBACK_STAGE, Failure, NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback, RollbackKeepingData
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.rollout_records import reason_of
-from beehive.api.version import is_version_for, same
-from beehive.api.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.nodes import installed_release
+from beehive.api.nodes.inventory import is_connected
+from beehive.api.nodes.node import hold_of, is_ready
+from beehive.api.nodes.rollout_records import reason_of
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderollout import ROLLBACK_STAGE, Failure, NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, Rollback, RollbackKeepingData
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.values.version import is_version_for, same
 from modules.rollout.plan.classify import UPDATED, Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import continue_jobs
 from modules.rollout.plan.observe import JobEntry
+from modules.rules.kubeadm import NO_WAY_BACK
 
 _MAX_OBSTACLES = 10
 _OFFLINE = "offline, and will be rolled back on its return"
@@ -123,7 +123,7 @@ def _find_failed_try(snapshot: Snapshot, name: str) -> str | None:
         return None
     if seen.was_out_of_touch:
         return "went away during the rollback, which continues when they return" if seen.may_still_report else None
-    has_failed = record.result not in ("", installation.SUCCEEDED)
+    has_failed = record.result not in ("", installed_release.SUCCEEDED)
     return record.reason if has_failed and snapshot.is_of_attempt(record) else None
 
 

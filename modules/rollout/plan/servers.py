@@ -8,16 +8,16 @@ would be newer than a server.
 
 from typing import NamedTuple
 
-from beehive.api import noderollout as api
-from beehive.api import skew
-from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import Node
-from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.version import is_distribution, is_newer, same
-from beehive.api.version_range import is_later
+from beehive.api.nodes.node import Node
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.values.version import is_distribution, is_newer, same
+from beehive.api.values.version_range import is_later
 from modules.rollout.plan.model import Claim
 from modules.rollout.plan.observe import ObservedNode
+from modules.rules import skew
+from modules.rules.kubeadm import runs_kubeadm
 
 
 class ControlPlane(NamedTuple):

@@ -7,15 +7,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api import nodeupgradejob as job_api
-from beehive.api import proof
-from beehive.api.attention import inconclusive
-from beehive.api.inventory import DEGRADED, history_key
-from beehive.api.noderollout import Failure, Stage, StageStatus
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.version import same
-from beehive.api.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.nodes.inventory import DEGRADED, history_key
+from beehive.api.objects import noderollout as api
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderollout import Failure, Stage, StageStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.values.version import same
 from beehive.environment import parse_time, rfc3339
 from beehive.text import listed
 from modules.rollout.plan import decisions, earlier_series
@@ -25,13 +23,15 @@ from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent
 from modules.rollout.plan.jobs import list_entries
 from modules.rollout.plan.model import Step, describe_series, waiting_step
 from modules.rollout.plan.verdicts import UNANSWERED, Finding, SoakJudge, Verdict
+from modules.rules.attention import inconclusive
+from modules.rules.soak import running_time
 
 _MAX_NAMED = 200
 _CHANGE_DELAY = 30.0
 """Seconds in which a Node and its inventory may not show the result of another job yet."""
 _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
-_MAX_DELAY = 3650 * proof.DAY
+_MAX_DELAY = 3650 * running_time.DAY
 """A host can report counts whose soak would end beyond any date."""
 _CHECKPOINTS = 20
 """How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
@@ -238,7 +238,7 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     healths = (snapshot.nodes[name].health for name in interrupted)
     cause = (
         "that is their habit"
-        if any(health and proof.is_new_host(health) for health in healths)
+        if any(health and running_time.is_new_host(health) for health in healths)
         else "the release is not the cause"
     )
     (excess,) = _explain_excess(soak)

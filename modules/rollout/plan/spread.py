@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
 
 _Group = tuple[str | None, ...]
 _Hashed = tuple[bytes, str]

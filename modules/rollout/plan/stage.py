@@ -6,12 +6,12 @@ import math
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.node import readiness_stamp
-from beehive.api.noderollout import Failure, Stage, StageStatus
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.version import canonical
-from beehive.api.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.nodes.node import readiness_stamp
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Failure, Stage, StageStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
+from beehive.api.values.version import canonical
 from beehive.environment import rfc3339
 from beehive.text import listed
 from modules.rollout.plan import repairs, soak

@@ -4,11 +4,11 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from beehive.api import noderollout as api
-from beehive.api.meta import Condition, set_condition
-from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import Condition, set_condition
+from beehive.api.objects.noderollout import Failure, NodeRollout, RolloutStatus
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from modules.rollout.plan import classify

@@ -8,16 +8,16 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import blame, proof, readiness
-from beehive.api.health import NOT_CONNECTED
-from beehive.api.inventory import DEGRADED, HEALTHY, UNHEALTHY, Health
-from beehive.api.noderollout import Comparison, NodeSoak, StageStatus
-from beehive.api.presence import Presence
+from beehive.api.nodes.inventory import DEGRADED, HEALTHY, UNHEALTHY, Health
+from beehive.api.objects.noderollout import Comparison, NodeSoak, StageStatus
 from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan import comparisons
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.observe import ObservedNode
 from modules.rollout.plan.old_agents import Reader, Reading, time_recovery
+from modules.rules.health import NOT_CONNECTED
+from modules.rules.soak import failure_history, readiness, running_time
+from modules.rules.soak.presence import Presence
 
 UNANSWERED = "its agent has not answered"
 _HAVE_PASSED = (HEALTHY, UNHEALTHY)
@@ -79,7 +79,7 @@ def _find_unblamed(snapshot: Snapshot, name: str) -> Comparison | None:
     """Return the comparison of a host whose failure is excused, or has yet to be compared."""
     health = snapshot.nodes[name].health
     comparison = snapshot.comparisons.get(name)
-    if comparison is None or health is None or health.failure_kind not in blame.FAULTS:
+    if comparison is None or health is None or health.failure_kind not in failure_history.FAULTS:
         return None
     has_new_failure = comparison.recovered and (comparison.asked_at or (health.owes_counts and health.is_broken))
     return comparison if has_new_failure or not comparison.is_blamed else None
@@ -88,7 +88,7 @@ def _find_unblamed(snapshot: Snapshot, name: str) -> Comparison | None:
 def _judge_doubt(snapshot: Snapshot, comparison: Comparison, health: Health, row: StageStatus) -> Verdict | None:
     """Count such a host as down until it has had its clean soak, or a promotion has accepted that."""
     seen = snapshot.nodes[comparison.name]
-    excuse = blame.EXCUSES.get(comparison.excuse or "")
+    excuse = failure_history.EXCUSES.get(comparison.excuse or "")
     reason = f"{health.failure}, but {excuse}" if excuse else health.failure
     if comparison.asked_at or not comparison.counted or (health.owes_counts and seen.can_answer):
         return Verdict(Finding.EXCUSED, reason, 0.0 if seen.can_answer else math.inf)
@@ -110,7 +110,7 @@ def _judge_availability(seen: ObservedNode, row: StageStatus) -> Verdict | None:
     if health is None or not health.repeating:
         return None
     is_accepted = seen.node.metadata.name in (row.promoted_despite or ())
-    return None if is_accepted else Verdict(Finding.REPEATING, proof.describe_repeating(health))
+    return None if is_accepted else Verdict(Finding.REPEATING, running_time.describe_repeating(health))
 
 
 def judge_readiness(snapshot: Snapshot, name: str) -> Verdict | None:

@@ -1,10 +1,10 @@
 """Find the version that a node must get before the rollout's own, because `spec.via` lets no node skip it."""
 
-from beehive.api import skew
-from beehive.api.noderollout import NodeRollout, ProvedImage, release_id
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.version import canonical, is_newer
-from beehive.api.version_range import release_order
+from beehive.api.objects.noderollout import NodeRollout, ProvedImage, release_id
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.values.version import canonical, is_newer
+from beehive.api.values.version_range import release_order
+from modules.rules import skew
 
 
 class Via:

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from beehive.api.noderollout import RolloutWarning
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.remarks.status import warned_nodes
+from beehive.api.objects.noderollout import RolloutWarning
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.remarks.status import warned_nodes
 
 _MAX_NAMED = 20
 

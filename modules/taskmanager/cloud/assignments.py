@@ -7,8 +7,8 @@ preparation steps, such as the cordon and the drain, are listed in `features/tab
 from collections.abc import Mapping, Sequence
 from itertools import chain
 
-from beehive.api.kinds import disrupts
-from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.kinds import disrupts
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NodeEntry, NodeUpgradeJob
 from beehive.messages.kubernetes import Rejected
 from beehive.messages.tasks import StartTask
 from modules.taskmanager.cloud.features.base import Feature, PreparationStep

@@ -9,8 +9,8 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from beehive.api.node import Cordon, Node, has_cordon
-from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
+from beehive.api.nodes.node import Cordon, Node, has_cordon
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older

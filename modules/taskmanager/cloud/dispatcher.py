@@ -4,8 +4,8 @@ import logging
 from collections.abc import Collection
 from typing import NamedTuple
 
-from beehive.api.kinds import can_understand
-from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
+from beehive.api.objects.kinds import can_understand
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode

@@ -8,7 +8,7 @@ from itertools import chain, islice
 
 import anyio
 
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.error_boundary import ErrorBoundary
 from modules.taskmanager.cloud.plan.events import Line, events, log_lines, warnings_since

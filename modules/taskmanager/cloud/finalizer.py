@@ -3,8 +3,8 @@
 A finished job carries no finalizer, so it can be deleted, and the CRD with it, after Beehive was uninstalled.
 """
 
-from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import from_rfc3339, parse_time
 from beehive.messages.kubernetes import PatchOperation
 from modules.taskmanager.cloud.job_state import FinalizerRemoval, JobState

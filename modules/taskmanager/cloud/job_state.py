@@ -6,9 +6,9 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from beehive.api.kinds import kind_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
 from beehive.environment import from_rfc3339
 from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Metric
 

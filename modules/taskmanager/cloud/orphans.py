@@ -2,10 +2,10 @@
 
 import logging
 
-from beehive.api import limits
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL
-from beehive.api.validate import is_text
-from beehive.api.version import agent_version, is_any_version, is_newer
+from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL
+from beehive.api.validation.job_rules import is_text
+from beehive.api.values import limits
+from beehive.api.values.version import agent_version, is_any_version, is_newer
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from enum import Enum
 from itertools import takewhile, zip_longest
 
-from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
 from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport

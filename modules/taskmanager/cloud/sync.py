@@ -2,8 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from beehive.api.node import Node, version_of
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node, version_of
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message

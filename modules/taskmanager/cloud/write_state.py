@@ -15,7 +15,7 @@ from enum import Enum
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.backoff import doubling
 from modules.taskmanager.cloud.rules.rate_limit import Bucket
 from modules.taskmanager.config import CloudConfig

@@ -8,8 +8,8 @@ from collections.abc import Container, Mapping
 
 import msgspec
 
-from beehive.api.meta import Condition, set_condition
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.meta import Condition, set_condition
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -20,7 +20,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.waits import WaitCode, wait_of
+from beehive.api.objects.waits import WaitCode, wait_of
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.api.objects.nodeupgradejob import ROLL_BACK
 from modules.taskmanager import codes
 from modules.taskmanager.edge.recovery import stop
 from modules.taskmanager.edge.state import Decision, Moment, Record

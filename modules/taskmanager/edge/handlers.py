@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.nodeupgradejob import CHECK, WAITING_CONFIRMATION
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.nodeupgradejob import CHECK, WAITING_CONFIRMATION
+from beehive.api.objects.reasons import ReasonCode
 from beehive.message import Message
 from beehive.messages.host import ConfirmationGiven, LastResultFound, StepDone, StepProgress
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec

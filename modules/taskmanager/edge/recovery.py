@@ -12,9 +12,9 @@ The first case that applies decides:
 
 import msgspec
 
-from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
-from beehive.api.reasons import ReasonCode
-from beehive.api.version import same
+from beehive.api.objects.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.version import same
 from beehive.message import Command
 from beehive.messages.host import AttemptResult, LastResultFound, ObservedState, StepDone, StopStep, WatchStep
 from modules.taskmanager.edge.reports import lease_request, run, snapshot, times, unacknowledged_reports

@@ -2,10 +2,10 @@
 
 import msgspec
 
-from beehive.api.kinds import kind_of_work
-from beehive.api.nodeupgradejob import WAITING_CONFIRMATION
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.text import write_temporary_fault
+from beehive.api.objects.kinds import kind_of_work
+from beehive.api.objects.nodeupgradejob import WAITING_CONFIRMATION
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.text import write_temporary_fault
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import RunStep
 from beehive.messages.tasks import LeaseRequest, TaskReport

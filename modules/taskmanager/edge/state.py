@@ -7,8 +7,8 @@ older agent must be able to read the record after a rollback.
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build, ImageResult
-from beehive.api.remarks.codes import Remark
+from beehive.api.objects.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build, ImageResult
+from beehive.api.objects.remarks.codes import Remark
 from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 

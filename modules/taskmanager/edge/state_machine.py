@@ -8,12 +8,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from beehive.api.kinds import kind_of_work
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import RemarkCode, combined
-from beehive.api.version import same
-from beehive.api.work import PULL
+from beehive.api.objects.kind_specs import PULL
+from beehive.api.objects.kinds import kind_of_work
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode, combined
+from beehive.api.values.version import same
 from beehive.environment import rfc3339
 from beehive.message import Command
 from beehive.messages.host import StepDone

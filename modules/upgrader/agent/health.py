@@ -22,8 +22,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.blame import FAULTS
-from beehive.api.inventory import (
+from beehive.api.nodes.inventory import (
     CRASHES,
     FAILED_PROBES,
     HOST_RECOVERING,
@@ -36,9 +35,10 @@ from beehive.api.inventory import (
     RecentFault,
     RunCounts,
 )
-from beehive.api.version import is_newer, same
+from beehive.api.values.version import is_newer, same
 from beehive.files import read_bytes
 from beehive.messages.tasks import WatchHealth
+from modules.rules.soak.failure_history import FAULTS
 from modules.upgrader.agent.guard_installer import GuardInstaller
 from modules.upgrader.agent.history import HostHistory
 from modules.upgrader.agent.inventory import changed_at

@@ -17,9 +17,9 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from beehive.api.inventory import Counts
-from beehive.api.proof import DAY, HOUR
+from beehive.api.nodes.inventory import Counts
 from beehive.files import read_bytes
+from modules.rules.soak.running_time import DAY, HOUR
 from modules.upgrader.agent.target_counts import Bursts, TargetCounts
 from modules.upgrader.host.host import Host
 

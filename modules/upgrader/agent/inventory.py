@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.inventory import HOST_UP, Health, TargetInfo
+from beehive.api.nodes.inventory import HOST_UP, Health, TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.clients.images import host_architecture

@@ -2,7 +2,7 @@
 
 import contextlib
 
-from beehive.api.inventory import MAX_HEALTH_TEXT
+from beehive.api.nodes.inventory import MAX_HEALTH_TEXT
 from beehive.errors import UnavailableError
 from beehive.text import shortened
 from modules.upgrader.attempt.pod_probe import PodProbeSection

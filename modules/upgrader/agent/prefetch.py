@@ -13,8 +13,8 @@ import anyio.abc
 import anyio.to_thread
 from msgspec import UNSET
 
-from beehive.api.nodeupgradejob import PREFETCH_DONE, PREFETCH_FAILED
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.nodeupgradejob import PREFETCH_DONE, PREFETCH_FAILED
+from beehive.api.objects.reasons import ReasonCode
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.host import RunStep
 from beehive.messages.tasks import PrefetchReport, PrefetchTask, TaskSpec

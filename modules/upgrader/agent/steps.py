@@ -7,9 +7,9 @@ import anyio
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
-from beehive.api.reasons import ReasonCode
-from beehive.api.work import PULL
+from beehive.api.objects.kind_specs import PULL
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
+from beehive.api.objects.reasons import ReasonCode
 from beehive.config import InvalidDropIn
 from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting

@@ -9,10 +9,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from beehive.api import blame, proof
-from beehive.api.inventory import BURST_LENGTHS, CRASHES, FAILED_PROBES, ChangeCounts, Counts, RunCounts
-from beehive.api.proof import DAY, HOUR, INTERRUPTIONS
-from beehive.api.usual import CHANCE, count_excess
+from beehive.api.nodes.inventory import BURST_LENGTHS, CRASHES, FAILED_PROBES, ChangeCounts, Counts, RunCounts
+from modules.rules.soak import failure_history, running_time
+from modules.rules.soak.running_time import DAY, HOUR, INTERRUPTIONS
+from modules.rules.soak.usual_rate import CHANCE, count_excess
 
 _WEEK = 7 * DAY
 _KEPT_WEEKS = 4
@@ -24,7 +24,7 @@ _SERIES = 4
 _MAX_SPACING = 3 * HOUR
 _MIN_CALM = 600
 """A series has ended after three times its spacing without another interruption, and at least so many seconds."""
-_HARMS = blame.FAULTS | INTERRUPTIONS
+_HARMS = failure_history.FAULTS | INTERRUPTIONS
 _MIN_HARM = 8
 """Interruptions are harm only from this number on."""
 
@@ -134,7 +134,7 @@ class TargetCounts(Struct):
 
     def add(self, counts: Counts) -> None:
         counts = replace(counts, detailed_seconds=counts.seconds)
-        for kind, field in blame.OCCASIONS.items():
+        for kind, field in failure_history.OCCASIONS.items():
             if getattr(counts, kind):
                 is_separate = self.since.seconds > self.last_faults.get(kind, -math.inf) + HOUR
                 counts = replace(counts, **{field: int(is_separate)})
@@ -163,22 +163,22 @@ class TargetCounts(Struct):
         """Compare the last week or two with the past. Later than that, only crashes are put down to the release."""
         lately = _total(week.counts for week in self.weeks[-2:])
         past = self.report().past
-        soak = DAY if proof.is_detailed(past) else 0  # Without a soak, no burst is merged.
-        count = proof.count_bursts(lately, kind, soak)
-        if kind in blame.FAULTS:
-            history = blame.History.of(kind, past)
+        soak = DAY if running_time.is_detailed(past) else 0  # Without a soak, no burst is merged.
+        count = running_time.count_bursts(lately, kind, soak)
+        if kind in failure_history.FAULTS:
+            history = failure_history.History.of(kind, past)
             excess = history.count_excess(lately)
             is_first_crash = kind == CRASHES and not history.failures
             is_harm = is_first_crash or (excess > CHANCE and (kind != FAILED_PROBES or self.crash_bursts > CHANCE))
         else:  # A short past may have missed a daily habit.
-            earlier = proof.count_bursts(past, kind, soak) + 1
+            earlier = running_time.count_bursts(past, kind, soak) + 1
             excess = count_excess(count, lately.seconds, earlier, max(past.seconds, DAY))
             is_harm = excess > CHANCE and count >= _MIN_HARM
         is_early = len(self.weeks) <= 2 or self.since.seconds < self.harm_ends.get(kind, 0)
         if is_harm and (is_early or kind == CRASHES):
             # It must not end between two of its events, or each would cause a warning.
             self.harm_ends[kind] = self.since.seconds + min(_WEEK, max(DAY, 6 * lately.seconds // count))
-            self.was_harmful |= kind in blame.FAULTS and self._has_repeated(kind)
+            self.was_harmful |= kind in failure_history.FAULTS and self._has_repeated(kind)
 
     def find_harm(self) -> tuple[str, bool]:
         """Return the values for `Health.harm` and `Health.harm_repeats`."""
@@ -216,7 +216,7 @@ class TargetCounts(Struct):
         if len(times) < _SERIES:
             return None
         past = self.report().past
-        faults = (blame.History.of(fault, past).failures for fault in blame.FAULTS)
+        faults = (failure_history.History.of(fault, past).failures for fault in failure_history.FAULTS)
         earlier = sum(faults) if kind == "failures" else getattr(past, kind)
         gaps = _SERIES - 1
         span = times[-1] - times[-_SERIES]

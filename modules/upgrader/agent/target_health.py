@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.inventory import (
+from beehive.api.nodes.inventory import (
     CRASHES,
     DEGRADED,
     DOWN,

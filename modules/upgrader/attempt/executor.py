@@ -12,7 +12,7 @@ from typing import Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.errors import BeehiveError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase

@@ -10,9 +10,9 @@ import anyio.to_thread
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from beehive.api.nodeupgradejob import CHECK, Build
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark
+from beehive.api.objects.nodeupgradejob import CHECK, Build
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from modules.upgrader.attempt.record import Plan, Record
 from modules.upgrader.host.layout import Layout
 

@@ -8,7 +8,7 @@ from functools import cached_property
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.executor import Part

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from msgspec import Struct
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.text import shortened
 from modules.upgrader.attempt.executor import Attempt, Part

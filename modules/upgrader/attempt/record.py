@@ -9,9 +9,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
-from beehive.api.remarks.codes import Remark, combined
-from beehive.api.remarks.text import read_remarks
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.objects.remarks.codes import Remark, combined
+from beehive.api.objects.remarks.text import read_remarks
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.operation import Operation

@@ -1,7 +1,7 @@
 """Pure functions that build the result of an attempt and its message."""
 
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.attempt.phases import Phase

@@ -9,10 +9,10 @@ import anyio.to_thread
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import ROLL_BACK
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.text import write_message
-from beehive.api.version import same
+from beehive.api.objects.nodeupgradejob import ROLL_BACK
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.text import write_message
+from beehive.api.values.version import same
 from beehive.errors import EXIT_BUSY, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import inspection

@@ -10,8 +10,8 @@ from typing import NoReturn
 
 from msgspec.structs import replace
 
-from beehive.api.limits import MAX_LOG_LINES
-from beehive.api.reasons import ReasonCode
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.limits import MAX_LOG_LINES
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.change import Change, Fallbacks, Point, Restorer, Verifier

@@ -15,7 +15,7 @@ from functools import cached_property
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
 from modules.clients.linux import procfs
 from modules.clients.linux.kill import kill_processes

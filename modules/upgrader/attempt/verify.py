@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.downtime import Downtime
 from modules.upgrader.attempt.executor import Attempt

@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import Struct
 
 import modules
-from beehive.api.version import same
+from beehive.api.values.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.files import read_bytes, read_text
 from beehive.interpreter import module_command

@@ -5,7 +5,7 @@ import re
 import sys
 from pathlib import Path
 
-from beehive.api.version import is_any_version, is_version, normalised
+from beehive.api.values.version import is_any_version, is_version, normalised
 from beehive.errors import RejectedError
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")

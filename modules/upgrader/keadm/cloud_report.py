@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from beehive.api.remarks.codes import Remark
+from beehive.api.objects.remarks.codes import Remark
 from beehive.errors import UnavailableError
 from beehive.files import read_bytes
 from beehive.messages.host import AttemptResult

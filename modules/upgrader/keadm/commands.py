@@ -10,10 +10,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import is_newer, same
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.values.version import is_newer, same
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader.attempt.confirmation import decide

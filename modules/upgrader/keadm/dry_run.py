@@ -4,8 +4,8 @@ import asyncio
 import shlex
 import time
 
-from beehive.api.remarks.codes import Remark
-from beehive.api.version import same
+from beehive.api.objects.remarks.codes import Remark
+from beehive.api.values.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
 from modules.upgrader.host.backups import covered, restorable

@@ -5,7 +5,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from beehive.api.work import Work
+from beehive.api.objects.kind_specs import Work
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import Point, Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow

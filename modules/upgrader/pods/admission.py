@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from beehive.api.selection import matches
 from beehive.errors import RejectedError
+from modules.rules.selection import matches
 from modules.upgrader.host.discovery import setting
 from modules.upgrader.host.kubernetes.kubelet_limits import Figure, KubeletLimits, amount
 from modules.upgrader.pods.model import Baseline, ContainerSpec, Desired, Node, Pod, RuntimePod

@@ -3,7 +3,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.objects.nodeupgradejob import LabelSelector
 from modules.upgrader.host.discovery import setting
 
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 import anyio
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import Build
+from beehive.api.objects.nodeupgradejob import Build
 from beehive.backoff import doubling
 from beehive.errors import RejectedError
 from modules.clients.images import Access, ImageRequest

@@ -5,7 +5,7 @@ import logging
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.version import is_any_version, same
+from beehive.api.values.version import is_any_version, same
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images import Access, ImageRequest
 from modules.clients.oci.registry import RegistryUnavailableError

@@ -11,9 +11,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
-from beehive.api.remarks.codes import Remark, RemarkCode
-from beehive.api.version import same, shape_of
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE, Build
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
+from beehive.api.values.version import same, shape_of
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from modules.clients.file_digests import digest_of

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import is_any_version, same
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.values.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part

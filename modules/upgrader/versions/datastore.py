@@ -5,7 +5,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened

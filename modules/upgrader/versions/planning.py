@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import same
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
 from modules.upgrader.attempt.manual_rollback import begin_revert

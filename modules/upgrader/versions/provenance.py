@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from beehive.api.installation import SUCCEEDED, Installation
-from beehive.api.version import is_newer, same
+from beehive.api.nodes.installed_release import SUCCEEDED, Installation
+from beehive.api.values.version import is_newer, same
 from modules.upgrader.attempt.record import Plan, Record
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from beehive.api.version import canonical
+from beehive.api.values.version import canonical
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan, all_records
 from modules.upgrader.host.backups.rollback_points import last_known_good

@@ -9,9 +9,9 @@ import contextlib
 from collections.abc import Callable
 from functools import partial
 
-from beehive.api.nodeupgradejob import UPGRADE
-from beehive.api.reasons import ReasonCode
-from beehive.api.version import same
+from beehive.api.objects.nodeupgradejob import UPGRADE
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskSpec

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import Remark, RemarkCode
-from beehive.api.version import numbers, same
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
+from beehive.api.values.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup

@@ -16,8 +16,8 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import Remark, RemarkCode
-from beehive.api.version import same
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.rancher import Options
 from modules.upgrader import presets

@@ -7,11 +7,11 @@ from functools import partial
 import anyio.to_thread
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, Build
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark
-from beehive.api.remarks.text import write_message
-from beehive.api.version import is_newer
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, Build
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark
+from beehive.api.objects.remarks.text import write_message
+from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images import ImageRequest
 from modules.upgrader.attempt.change import Restorer

@@ -4,8 +4,8 @@ import stat
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.remarks.codes import Remark
-from beehive.api.version import same
+from beehive.api.objects.remarks.codes import Remark
+from beehive.api.values.version import same
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.remarks import describe
 from modules.upgrader.host.application.rollback import Edits, SavedTree, TreeRollback

@@ -5,7 +5,7 @@ Those releases kept no record of these trees, but they replaced them whole. The 
 
 from pathlib import Path
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.host.application.contents import CACHE, UNKNOWN, content_of, status_of

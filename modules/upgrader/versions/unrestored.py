@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from beehive.environment import rfc3339
 from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.manual_rollback import is_reverted

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.api.kinds import REBOOTS
+from beehive.api.objects.kinds import REBOOTS
 from tests.support.cluster.fixtures import cluster, workstation
 from tests.support.cluster.quickstart import NEW, PAGE, build_and_publish, pods_of, versions
 from tests.support.cluster.workstation import BASE_IMAGES

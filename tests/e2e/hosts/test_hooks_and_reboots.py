@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from beehive.api.kinds import REBOOTS
+from beehive.api.objects.kinds import REBOOTS
 from tests.support.hosts.cloud import ADDRESS, cloud_at
 from tests.support.hosts.edge import NEW, OLD, final_report
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost

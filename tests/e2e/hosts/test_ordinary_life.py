@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from beehive.api.inventory import INVENTORY, parsed
+from beehive.api.nodes.inventory import INVENTORY, parsed
 from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.edge import PYTHON
 from tests.support.servers.standins import standin

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from beehive.api.installation import Installation
+from beehive.api.nodes.installed_release import Installation
 from tests.support.hosts.edge import NEW, OLD, PYTHON
 from tests.support.hosts.packages import (
     CONFIG,

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from beehive.api.remarks.status import remarks_of
+from beehive.api.objects.remarks.status import remarks_of
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register

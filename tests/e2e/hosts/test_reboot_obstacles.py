@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from beehive.api.work import Reboot
+from beehive.api.objects.kind_specs import Reboot
 from beehive.journal import Journal
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from beehive.api.node import OFFLINE_LABEL
+from beehive.api.nodes.node import OFFLINE_LABEL
 from modules.upgrader.attempt import lost_link
 from tests.support.cluster import kubeedge
 from tests.support.cluster.cluster import SLEEP

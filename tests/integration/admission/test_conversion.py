@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.crd import schema, schema_v1alpha1
+from beehive.api.crd.upgrade_job_crd import schema, schema_v1alpha1
 from modules.admission.server import IDLE_TIMEOUT
 from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import JOBS, JOBS1, MERGE, call, emptied, installed, job, kubectl, removed, webhook

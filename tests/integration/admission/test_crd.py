@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from beehive.api import noderebootpolicy
-from beehive.api.noderebootpolicy_crd import policy_crd
-from beehive.api.noderollout_crd import rollout_crd
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.crd.noderollout_crd import rollout_crd
+from beehive.api.objects import noderebootpolicy
 from tests import TOP
 from tests.support.samples import noderollouts
 from tests.support.servers.apiserver import ApiServer, remove_directory

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from modules.clients.kube.client import MERGE_PATCH
 from tests.support.fakes.edges import names
 from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from beehive.api.kinds import OPTIONAL_KINDS
+from beehive.api.objects.kinds import OPTIONAL_KINDS
 from tests.support.admission.webhook import CONFIGS, GROUP, MERGE, call, installed, kubectl, webhook
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import OLD_KUBE_APISERVER

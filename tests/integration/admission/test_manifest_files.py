@@ -8,7 +8,7 @@ import json
 import pytest
 
 from beehive import documents
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive_cli.console import manifests
 
 HEAD = "apiVersion: operations.kubeedge.io/v1alpha2\nkind: NodeUpgradeJob\n"

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from beehive.api import noderebootpolicy
-from beehive.api.noderebootpolicy_crd import policy_crd
-from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
-from beehive.api.noderollout_crd import rollout_crd
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.crd.noderollout_crd import rollout_crd
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
 from tests.support.samples.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 from websockets.exceptions import InvalidStatus
 
-from beehive.api.identities import ENDED, IDENTITY
+from beehive.api.nodes.identities import ENDED, IDENTITY
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError
 from beehive.messages import wire

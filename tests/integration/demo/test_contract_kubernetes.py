@@ -6,7 +6,7 @@ from functools import partial
 import httpx
 import pytest
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from tests.support.contracts.api import BUILT_IN, Api, Forget
 from tests.support.contracts.installed import _served, installed
 from tests.support.contracts.kubernetes import KubernetesContract

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 import yaml
 
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from tests import TOP
 from tests.support.fleets.real_agents import beehive
 from tests.support.manual.guides import titled

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from beehive.api.inventory import INVENTORY
+from beehive.api.nodes.inventory import INVENTORY
 from beehive.config import Source, load
 from beehive_cli.demo.hosts import CONFIG, program
 from modules.upgrader.config import Config

@@ -5,7 +5,7 @@ import json
 import httpx
 import pytest
 
-from beehive.api.inventory import INVENTORY
+from beehive.api.nodes.inventory import INVENTORY
 from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.fleets.installed_chart import CHART, OWN, helm

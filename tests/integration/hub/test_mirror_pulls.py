@@ -7,7 +7,7 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.work import Pull, TaskJobSpec
+from beehive.api.objects.kind_specs import Pull, TaskJobSpec
 from beehive.environment import Environment
 from beehive.messages.uplink import CloudReached
 from modules.upgrader.kinds.pull.through_hub import work_directory

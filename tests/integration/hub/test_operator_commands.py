@@ -13,7 +13,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import ClientConnection, connect
 
-from beehive.api.inventory import INVENTORY, Inventory, encoded
+from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
 from beehive.messages import wire
 from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.cloud import Cloud

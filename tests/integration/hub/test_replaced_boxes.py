@@ -8,7 +8,7 @@ import httpx
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.identities import ENDED, IDENTITY
+from beehive.api.nodes.identities import ENDED, IDENTITY
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive.messages.fleet import NodeOffline, NodeOnline, NodesRejected

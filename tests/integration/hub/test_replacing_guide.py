@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from beehive.api.identities import IDENTITY
+from beehive.api.nodes.identities import IDENTITY
 from beehive_cli.demo.children import COMMAND
 from beehive_cli.demo.hosts import Host, program
 from tests.support.fleets.mixed_versions import MixedFleet

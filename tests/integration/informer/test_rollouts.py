@@ -4,8 +4,8 @@ import asyncio
 
 from msgspec.structs import replace
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderollout import RolloutStatus
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import RolloutStatus
 from beehive.messages.kubernetes import Conflict, ListJobs, NotFound, Patched
 from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
 from modules.clients.kube import optional

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.api.crd import NAME as CRD
+from beehive.api.crd.upgrade_job_crd import NAME as CRD
 from tests import VERSION
 from tests.support.manual.docs import pages
 from tests.support.manual.typed_docs import blocks

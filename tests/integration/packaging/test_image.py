@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from shipping.toolchain import ARCHITECTURES
 from tests import VERSION
 from tests.support.manual.typed_docs import blocks

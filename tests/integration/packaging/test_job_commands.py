@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from beehive.api.crd import NAME as CRD
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import NAME as CRD
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer

@@ -11,7 +11,7 @@ import pytest
 import yaml
 from cryptography import x509
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Source, load
 from beehive.runtime.process import sections
 from beehive_cli.demo.cloud import Cloud

@@ -14,7 +14,7 @@ from collections import defaultdict
 import httpx
 import pytest
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
 from beehive_cli.demo.cloud import reserved_port
 from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, Host
 from beehive_cli.demo.images import write_layout

@@ -9,7 +9,7 @@ import venv
 
 import pytest
 
-from beehive.api.nodeupgradejob import API_VERSION
+from beehive.api.objects.nodeupgradejob import API_VERSION
 from tests import TOP
 from tests.support.manual.guides import titled
 from tests.support.tools.waiting import wait_until

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 import yaml
 
-from beehive.api.noderollout import GROUP, KIND
+from beehive.api.objects.noderollout import GROUP, KIND
 from beehive_cli.console.rollout import actions
 from tests import TOP
 from tests.support.rollouts.simulation import RolloutSimulation

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from beehive.api.meta import condition
+from beehive.api.objects.meta import condition
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleets.real_agents import REPOSITORY, Fleet, assert_runs
 from tests.support.manual.guides import fenced, titled, type_guide

@@ -11,7 +11,7 @@ import threading
 
 import pytest
 
-from beehive.api.inventory import INVENTORY
+from beehive.api.nodes.inventory import INVENTORY
 from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, Fleet
 from tests.support.fleets.scripted_agents import JOBS
 from tests.support.rollouts.operator import MERGE, Operator

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from beehive.api.tag_range import explain_difference, read_range
+from beehive.api.values.tag_range import explain_difference, read_range
 
 SCRIPT = """const semver = require("semver");
 const [ranges, versions] = JSON.parse(require("fs").readFileSync(0));

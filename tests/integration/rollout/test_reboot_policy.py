@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from beehive.api.copies import ORIGINAL_UID
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
-from beehive.api.kinds import REBOOTS
-from beehive.api.noderebootpolicy import PATH
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
+from beehive.api.objects.kinds import REBOOTS
+from beehive.api.objects.noderebootpolicy import PATH
+from beehive.api.objects.restored import ORIGINAL_UID
 from tests import TOP
 from tests.support.fakes.webhook import webhook
 from tests.support.fleets.real_agents import Fleet, beehive

@@ -5,8 +5,8 @@ import time
 
 from click.testing import CliRunner
 
-from beehive.api.etcd import TURN_KEY, Turn, encode_turn
-from beehive.api.kinds import REBOOTS, UPGRADES
+from beehive.api.objects.etcd import TURN_KEY, Turn, encode_turn
+from beehive.api.objects.kinds import REBOOTS, UPGRADES
 from beehive.environment import rfc3339
 from beehive_cli.demo.children import COMMAND, Child
 from beehive_cli.root import beehive

@@ -17,7 +17,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import yaml
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Source, load
 from beehive.environment import rfc3339
 from beehive_cli.demo.children import COMMAND, Child, command

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from msgspec import Raw
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
 from modules.clients.expressions.evaluation import find_objections
 from modules.clients.expressions.syntax import expression_problems
 from tests.support.servers.apiserver import ApiServer

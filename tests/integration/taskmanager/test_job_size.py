@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from beehive.api.crd import NAME, crd
-from beehive.api.limits import MAX_NODES
-from beehive.api.nodeupgradejob import API_VERSION, KIND
-from beehive.api.size import MAX_OBJECT_SIZE
+from beehive.api.crd.upgrade_job_crd import NAME, crd
+from beehive.api.objects.nodeupgradejob import API_VERSION, KIND
+from beehive.api.validation.size import MAX_OBJECT_SIZE
+from beehive.api.values.limits import MAX_NODES
 from beehive.messages.tasks import TaskReport
 from modules.clients.kube.client import JSON_PATCH
 from modules.clients.kube.kinds import JOBS

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.console.job.rollback import Selection, manifests_keeping_data
 from beehive_cli.demo.children import COMMAND as TODAY
 from tests.compat.released import RELEASES, Released

@@ -11,8 +11,8 @@ import httpx
 import pytest
 from playwright.sync_api import expect
 
-from beehive.api import noderebootpolicy
-from beehive.api.noderebootpolicy_crd import policy_crd
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.objects import noderebootpolicy
 from shipping.manifests import render
 from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, Fleet, beehive
 from tests.support.servers import rollout_crd

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from beehive.api.crd import SERVICE
+from beehive.api.crd.upgrade_job_crd import SERVICE
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.drain import CheckDrainAccess

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
 from tests.support.fakes.jobs import START, a_job, an_entry, result, with_status
 

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
-from beehive.api.node import Node, NodeCondition, is_ready
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node, NodeCondition, is_ready
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.message import Message
 from beehive.messages.kubernetes import (
     Conflict,

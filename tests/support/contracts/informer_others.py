@@ -4,7 +4,7 @@ import asyncio
 from contextlib import AsyncExitStack
 from typing import Any
 
-from beehive.api.node import NodeCondition
+from beehive.api.nodes.node import NodeCondition
 from beehive.config import Duration
 from beehive.message import Request
 from beehive.messages.kubernetes import (

@@ -7,7 +7,7 @@ from unittest import mock
 import anyio
 from msgspec.structs import replace
 
-from beehive.api.work import Reboot
+from beehive.api.objects.kind_specs import Reboot
 from beehive.config import Duration
 from beehive.errors import UnavailableError
 from modules.upgrader.agent.steps import StepRunner

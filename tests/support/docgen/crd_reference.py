@@ -3,14 +3,14 @@
 import json
 from collections.abc import Iterable, Iterator
 
-from beehive.api.crd import schema, schema_v1alpha1
-from beehive.api.kind_crd import kind_schema
-from beehive.api.kinds import OPTIONAL_KINDS, own_fields
-from beehive.api.noderebootpolicy import MANAGED_FIELDS
-from beehive.api.noderebootpolicy_crd import policy_crd
-from beehive.api.noderollout import NOT_IN_TEMPLATE
-from beehive.api.noderollout_crd import rollout_schema
-from beehive.api.openapi import Schema
+from beehive.api.crd.kind_crd import kind_schema
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.crd.noderollout_crd import rollout_schema
+from beehive.api.crd.openapi import Schema
+from beehive.api.crd.upgrade_job_crd import schema, schema_v1alpha1
+from beehive.api.objects.kinds import OPTIONAL_KINDS, own_fields
+from beehive.api.objects.noderebootpolicy import MANAGED_FIELDS
+from beehive.api.objects.noderollout import NOT_IN_TEMPLATE
 
 _INTRODUCTION = """\
 # NodeUpgradeJob reference

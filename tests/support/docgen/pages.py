@@ -8,8 +8,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from beehive.api.reasons import REASONS
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.reasons import REASONS
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime.metrics import CORE_METRICS

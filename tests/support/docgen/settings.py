@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.openapi import explained
+from beehive.api.crd.openapi import explained
 from beehive.config import Duration, former_paths
 from beehive.settings import is_struct
 

@@ -8,7 +8,7 @@ from unittest import mock
 import msgspec
 from aetcd import rpc
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.config import Duration
 from beehive.errors import UnavailableError
 from modules.etcdmanager.decide.voter_checks import COUNTING

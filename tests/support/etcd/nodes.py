@@ -6,9 +6,9 @@ from typing import Any
 import jsonpatch
 import msgspec
 
-from beehive.api.etcd import TURN_KEY
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
+from beehive.api.nodes.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
+from beehive.api.objects.etcd import TURN_KEY
+from beehive.api.objects.meta import ObjectMeta
 from beehive.messages.kubernetes import (
     GetConfigMap,
     ListNodes,

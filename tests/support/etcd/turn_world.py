@@ -18,14 +18,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import turn
-from beehive.api.attention.etcd import judge
-from beehive.api.attention.model import Topic
-from beehive.api.etcd import Concern, ConcernCode, EtcdState, Turn, decode_turn
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.objects.etcd import Concern, ConcernCode, EtcdState, Turn, decode_turn
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
+from modules.rules import etcd_turn
+from modules.rules.attention.etcd import judge
+from modules.rules.attention.model import Topic
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd import rules
 from modules.taskmanager.cloud.rules.model import ALLOW
@@ -50,13 +50,13 @@ class ViolationError(Exception):
 
 
 class Entry(NamedTuple):
-    attempt: turn.Attempt
+    attempt: etcd_turn.Attempt
     phase: str = "new"
     last_command: str = ""
 
 
 class Message(NamedTuple):
-    attempt: turn.Attempt
+    attempt: etcd_turn.Attempt
     kind: str
     """A key of `_REPORTS`, or `request`."""
     is_repeated: bool = False
@@ -67,7 +67,7 @@ class Host(NamedTuple):
     member: str = "up"
     """It is `stopped` by a job, `dead` by itself, `removed` or `up`."""
     is_connected: bool = True
-    attempt: turn.Attempt | None = None
+    attempt: etcd_turn.Attempt | None = None
     step: str = ""
     """It is `preparing`, `asking`, `stopping` or `restarting`."""
     must_ask: bool = False
@@ -86,11 +86,11 @@ class World(NamedTuple):
     faults_left: int
     entries: tuple
     hosts: tuple
-    state: turn.TurnState = turn.TurnState()
+    state: etcd_turn.TurnState = etcd_turn.TurnState()
     record: str = ""
-    swap: turn.Swap | None = None
+    swap: etcd_turn.Swap | None = None
     response: str | None = None
-    stray: turn.Swap | None = None
+    stray: etcd_turn.Swap | None = None
     """A write for which nobody waits any more. It may still arrive, until another write has changed the ConfigMap."""
     probed: tuple = ("up",) * len(SERVERS)
     is_probe_stale: bool = False
@@ -100,7 +100,7 @@ class World(NamedTuple):
 
 
 def first_world(jobs, old_agents, faults):
-    entries = (Entry(turn.Attempt(job, f"uid-{job}", node, 1)) for job, names in jobs.items() for node in names)
+    entries = (Entry(etcd_turn.Attempt(job, f"uid-{job}", node, 1)) for job, names in jobs.items() for node in names)
     return World(faults, tuple(entries), tuple(Host(is_old=name in old_agents) for name in SERVERS))
 
 
@@ -298,7 +298,7 @@ def _report_event(message, phase):
 class Model:
     """The moves of all worlds. `step` is the real function, or one with a fault that a test has put in."""
 
-    def __init__(self, step=turn.step):
+    def __init__(self, step=etcd_turn.step):
         self._cached_step = cache(step)
 
     def _step(self, world, event):
@@ -365,7 +365,7 @@ class Model:
         verdict = _verdict(world.probed, world.is_probe_stale, world.has_probe_news)
         assigned = tuple(entry.attempt for entry in world.entries if entry.phase in _IN_PROGRESS)
         finished = tuple(entry.attempt for entry in world.entries if entry.phase == "reported")
-        event = turn.JobsObserved(now=NOW, probe=_probe_of(verdict), assigned=assigned, finished=finished)
+        event = etcd_turn.JobsObserved(now=NOW, probe=_probe_of(verdict), assigned=assigned, finished=finished)
         world, actions = self._step(world, event)
         planned = world.state
         for action in actions:
@@ -374,17 +374,17 @@ class Model:
             world = self._dispatch(world, _entry(world, attempt), verdict)
         world, should_read = self._end_pass(world)
         world = self._respond(world, verdict)
-        world = world._replace(state=replace(world.state, probe=turn.Probe()))  # The next pass replaces it first.
+        world = world._replace(state=replace(world.state, probe=etcd_turn.Probe()))  # The next pass replaces it first.
 
         yield "a pass", world
         if should_read and (world.state.problem or world.record != world.state.stored):
-            read = turn.RecordRead(now=NOW, stored=world.record, wanted=world.state.stored)
+            read = etcd_turn.RecordRead(now=NOW, stored=world.record, wanted=world.state.stored)
             yield "a pass that reads the record", self._step(world, read)[0]
         first_new = next((entry.attempt for entry in world.entries if entry.phase == "new"), None)  # Others are alike.
         for attempt, phase, last_command in world.entries:
             if (phase == "pending" or attempt == first_new) and _may_assign(attempt, planned, verdict):
                 yield f"a pass that assigns {attempt.node}", _with_entry(world, attempt, phase="in progress")
-            is_stuck = phase == "in progress" and turn.lacks_turn(planned, attempt, _server(attempt, verdict))
+            is_stuck = phase == "in progress" and etcd_turn.lacks_turn(planned, attempt, _server(attempt, verdict))
             if is_stuck and not last_command:
                 yield f"a pass that requeues {attempt.node}", _with_entry(world, attempt, phase="pending")
 
@@ -400,7 +400,7 @@ class Model:
             return _cancel(_with_entry(world, attempt, last_command=command), attempt)
         since = {"to roll back": NOW, "to roll back, probed": BEFORE}.get(entry.phase)
         server = _server(attempt, verdict)
-        event = turn.CommandDue(attempt=attempt, server=server, can_ask=not host.is_old, rollback_since=since)
+        event = etcd_turn.CommandDue(attempt=attempt, server=server, can_ask=not host.is_old, rollback_since=since)
         world, actions = self._step(world, event)
         for action in actions:
             world = _command(_with_entry(world, attempt, last_command=command), attempt, action.must_ask, is_rollback)
@@ -409,10 +409,10 @@ class Model:
     def _end_pass(self, world):
         holder = world.state.holder
         is_ready = holder is None or _host(world, holder.node).member != "stopped"
-        world, actions = self._step(world, turn.PassEnded(now=NOW, is_holder_ready=is_ready))
+        world, actions = self._step(world, etcd_turn.PassEnded(now=NOW, is_holder_ready=is_ready))
         should_read = False
         for action in actions:
-            if isinstance(action, turn.AskHost):
+            if isinstance(action, etcd_turn.AskHost):
                 world = _cancel(world, action.attempt)
             elif world.swap is None:
                 should_read = action.old == action.new
@@ -424,12 +424,12 @@ class Model:
             if host.request is None:
                 continue
             attempt, asked_at = host.request
-            event = turn.PermissionRequested(attempt=attempt, asked_at=asked_at, server=_server(attempt, verdict))
+            event = etcd_turn.PermissionRequested(attempt=attempt, asked_at=asked_at, server=_server(attempt, verdict))
             world, actions = self._step(world, event)
             for action in actions:
                 world = _with_host(world, name, request=None)
                 if host.is_connected and (host.attempt, host.step) == (attempt, "asking"):
-                    is_granted = isinstance(action, turn.Grant)
+                    is_granted = isinstance(action, etcd_turn.Grant)
                     world = _with_host(world, name, is_repair=name in verdict.silent_nodes)
                     world = _with_host(world, name, step="stopping") if is_granted else _give_up(world, name)
         return world
@@ -459,7 +459,7 @@ class Model:
 
     def _record_moves(self, world):
         if world.response is not None:
-            read = turn.RecordRead(now=NOW, stored=world.response, wanted=world.swap.new)
+            read = etcd_turn.RecordRead(now=NOW, stored=world.response, wanted=world.swap.new)
             yield "the write's response arrives", self._step(world._replace(swap=None, response=None), read)[0]
         elif world.swap:
             swapped = _swap(world, world.swap)
@@ -479,13 +479,13 @@ class Model:
         entries = tuple(e._replace(phase=_IN_PROGRESS[2]) if e.phase == _IN_PROGRESS[1] else e for e in world.entries)
         probed = tuple(host.member for host in hosts)
         world = world._replace(state=state, hosts=hosts, entries=entries, probed=probed, is_probe_stale=False)
-        world = self._observer_swaps(world, turn.RemovalsSeen(NOW))
+        world = self._observer_swaps(world, etcd_turn.RemovalsSeen(NOW))
         return world._replace(has_probe_news=bool(world.record and not (state.stored or world.swap)))
 
     def _observer_swaps(self, world, event):
-        for swap in self._cached_step(turn.TurnState(stored=world.record, problem=None), event)[1]:
+        for swap in self._cached_step(etcd_turn.TurnState(stored=world.record, problem=None), event)[1]:
             if world.record == swap.old:
-                world = _swap(world, swap)._replace(is_removing=isinstance(event, turn.RemovalDue))
+                world = _swap(world, swap)._replace(is_removing=isinstance(event, etcd_turn.RemovalDue))
         return world
 
     # ---- faults -----------------------------------------------------------------------------------------------------
@@ -494,18 +494,18 @@ class Model:
         unanswered = world._replace(swap=None, response=None, stray=world.swap if world.response is None else None)
         hosts = tuple(host._replace(request=host.request and (host.request[0], NOW)) for host in world.hosts)
         entries = tuple(entry._replace(last_command="") for entry in world.entries)
-        yield "the leader changes", unanswered._replace(state=turn.TurnState(), hosts=hosts, entries=entries)
+        yield "the leader changes", unanswered._replace(state=etcd_turn.TurnState(), hosts=hosts, entries=entries)
         if world.swap:
-            yield "a write gets no response", self._step(unanswered, turn.RecordUnreachable("no response"))[0]
+            yield "a write gets no response", self._step(unanswered, etcd_turn.RecordUnreachable("no response"))[0]
         yield "the last probe becomes stale", world._replace(is_probe_stale=True)
         if not world.is_removing and all(host.member == "up" for host in world.hosts):
-            removal = self._observer_swaps(self._probe(world), turn.RemovalDue(now=NOW, member=SERVERS[-1]))
+            removal = self._observer_swaps(self._probe(world), etcd_turn.RemovalDue(now=NOW, member=SERVERS[-1]))
             if removal.is_removing:
                 yield "a removal takes the turn", removal
         record = decode_turn(world.record)
         is_outlasting = record and record.unassigned and world.state.stored == world.record and not world.swap
         if is_outlasting and _host(world, record.node).attempt is None:
-            yield "a person ends the turn of an idle host", _swap(world, turn.Swap(world.record, ""))
+            yield "a person ends the turn of an idle host", _swap(world, etcd_turn.Swap(world.record, ""))
         yield from self._faults_of_jobs(world)
         for name, host in zip(SERVERS, world.hosts, strict=True):
             yield from self._faults_of_host(world, name, host)

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
-from beehive.api.node import EDGE_LABEL
+from beehive.api.nodes.node import EDGE_LABEL
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages import wire

@@ -3,7 +3,7 @@
 Run it as `python -m tests.support.fakes.faulty_cloud`, with the arguments of `beehive`.
 """
 
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive_cli import main
 from modules.taskmanager.cloud.plan import planner as rounds
 from modules.taskmanager.cloud.plan.phases import next_status

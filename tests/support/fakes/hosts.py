@@ -5,8 +5,8 @@ The real module is `modules/upgrader`, which is tested in `tests/unit/modules/up
 
 import asyncio
 
-from beehive.api import nodeupgradejob as api
-from beehive.api.version import is_newer, same
+from beehive.api.objects import nodeupgradejob as api
+from beehive.api.values.version import is_newer, same
 from beehive.messages.host import (
     AttemptResult,
     ConfirmationGiven,

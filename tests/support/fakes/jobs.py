@@ -4,9 +4,16 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
-from beehive.api.nodeupgradejob import FINALIZER, ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodes.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import (
+    FINALIZER,
+    ActionResult,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
 from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan import Fleet

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.crd import crd
-from beehive.api.node import HISTORY
+from beehive.api.crd.upgrade_job_crd import crd
+from beehive.api.nodes.node import HISTORY
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages import wire

@@ -8,10 +8,10 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.kinds import kind_of
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodes.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import Environment, rfc3339
 from beehive.message import Envelope
 from beehive.messages import drain, kubernetes

@@ -17,9 +17,9 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.crd import crd
-from beehive.api.inventory import is_connected
-from beehive.api.node import Node
+from beehive.api.crd.upgrade_job_crd import crd
+from beehive.api.nodes.inventory import is_connected
+from beehive.api.nodes.node import Node
 from beehive_cli.demo.cloud import Cloud
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection

@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
 from beehive.journal import Journal
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD

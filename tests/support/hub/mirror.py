@@ -11,7 +11,7 @@ import httpx
 import msgspec
 
 import modules.cloudhub
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.kubernetes import Jobs, ListJobs
 from modules.clients.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from modules.clients.net import trust

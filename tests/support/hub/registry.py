@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from beehive.api.identities import Identities
+from beehive.api.nodes.identities import Identities
 from beehive.bus import Bus
 from beehive.bus.router import Declaration
 from beehive.environment import Environment

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from modules.informer import Config
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer

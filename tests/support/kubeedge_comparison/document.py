@@ -11,11 +11,11 @@ from typing import Any
 import msgspec
 import yaml
 
-from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.tolerance import tolerance
-from beehive.api.validate import problems
-from beehive.api.version import agent_version, is_newer, same
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
+from beehive.api.validation.job_rules import problems
+from beehive.api.values.tolerance import tolerance
+from beehive.api.values.version import agent_version, is_newer, same
 from modules.admission import review
 from modules.admission.mutation import mutated
 from modules.admission.review_types import Reply, ReviewResponse, decode_review, encode_response

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
-from beehive.api.noderollout import Failure, RolloutStatus, StageStatus
+from beehive.api.objects.noderollout import Failure, RolloutStatus, StageStatus
 from beehive.environment import Environment, rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.fleet import ListOnline, Online, Session

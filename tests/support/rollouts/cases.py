@@ -1,7 +1,7 @@
 """Rollouts in the states from which the tests of evidence, waits and promotions begin."""
 
-from beehive.api.installation import TEMPORARY
-from beehive.api.node import CONTROL_PLANE_LABEL
+from beehive.api.nodes.installed_release import TEMPORARY
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL
 from tests.support.rollouts.hosts import BROKER, CURRENT
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import CANARY, REST

@@ -7,8 +7,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from beehive.api import inventory as inventory_api
-from beehive.api.inventory import Inventory, TargetInfo
+from beehive.api.nodes import inventory as inventory_api
+from beehive.api.nodes.inventory import Inventory, TargetInfo
 from beehive.messages.tasks import FEATURES
 from tests.compat.internals import internal
 

@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.inventory import inventory_of
-from beehive.api.nodeupgradejob import DisruptionBudget, Rollback
-from beehive.api.version import is_newer
+from beehive.api.nodes.inventory import inventory_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback
+from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND

@@ -17,13 +17,13 @@ import jsonpatch
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, encoded
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeCondition, NodeSpec, is_ready
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.version import is_newer, same
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, encoded
+from beehive.api.nodes.node import Node, NodeCondition, NodeSpec, is_ready
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.values.version import is_newer, same
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES, TaskReport

@@ -3,19 +3,19 @@
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.attention import Objects, find_problems
-from beehive.api.installation import Installation
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Health, Inventory, TargetInfo, encoded, inventory_of
-from beehive.api.kinds import REBOOTS, decode_spec
-from beehive.api.meta import Condition
-from beehive.api.node import NodeCondition
-from beehive.api.noderollout import Offer, Releases, RolloutStatus, StageStatus
-from beehive.api.nodeupgradejob import JobStatus
-from beehive.api.rollout_records import INSTALLATION
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Health, Inventory, TargetInfo, encoded, inventory_of
+from beehive.api.nodes.node import NodeCondition
+from beehive.api.nodes.rollout_records import INSTALLATION
+from beehive.api.objects.kinds import REBOOTS, decode_spec
+from beehive.api.objects.meta import Condition
+from beehive.api.objects.noderollout import Offer, Releases, RolloutStatus, StageStatus
+from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES
 from modules.inventory.changes import inventory_patch
+from modules.rules.attention import Objects, find_problems
 from modules.taskmanager.cloud.features.cordon.rules import _record
 from modules.taskmanager.cloud.rules.summary import counted
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status

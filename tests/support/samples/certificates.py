@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec.structs import replace
 
-from beehive.api.certificates import YEAR, Certificate
-from beehive.api.inventory import INVENTORY, encoded, inventory_of
+from beehive.api.nodes.certificates import YEAR, Certificate
+from beehive.api.nodes.inventory import INVENTORY, encoded, inventory_of
 from modules.upgrader.config import Config, NamedTarget
 from modules.upgrader.host.host import Host
 from modules.upgrader.targets import Targets

@@ -4,7 +4,7 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages.tasks import (
     LeaseRequest,
     TaskReport,

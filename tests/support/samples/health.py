@@ -1,6 +1,6 @@
 """Inventories of a host whose one target has a health."""
 
-from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
+from beehive.api.nodes.inventory import Health, Inventory, TargetInfo, encoded
 from tests.support.fakes.jobs import OLD
 
 EXIT = "exited with code 3"

@@ -4,8 +4,8 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.convert import V1ALPHA1, V1ALPHA2
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2
 
 
 def spec(**fields: Any) -> NodeUpgradeJobSpec:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from tests.support.fleets.scripted_agents import JOBS
 from tests.support.servers.apiserver import ApiServer
 from tests.vectors import vector

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.noderollout import API_VERSION, KIND, PLURAL, NodeRollout
+from beehive.api.objects.noderollout import API_VERSION, KIND, PLURAL, NodeRollout
 from tests import TOP
 from tests.support.fakes.jobs import NEW
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJobSpec
 from beehive.environment import Environment
 from tests.support.fakes.kubernetes import MemoryInformer
 from tests.support.fakes.simulation import JobSimulation, Transcript

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive_cli.demo.apiserver.server import Config as ServerConfig
 from beehive_cli.demo.apiserver.server import Server
 from modules.informer import Config

@@ -1,6 +1,6 @@
 """Installs the CRD of NodeRollouts on a real API server."""
 
-from beehive.api.noderollout_crd import NAME
+from beehive.api.crd.noderollout_crd import NAME
 from tests.support.samples.noderollouts import CRD, ROLLOUTS
 from tests.support.servers.apiserver import ApiServer
 from tests.support.tools.waiting import wait_until

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import CORDON, HISTORY, NodeCondition, NodeInfo, NodeStatus
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodes.node import CORDON, HISTORY, NodeCondition, NodeInfo, NodeStatus
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.bus.router import Kinds
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import CancelTask, LeaseRequest, StartTask, TaskReport, TaskSpec

@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.messages.host import ConfirmationGiven, StepDone
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck
 from beehive.messages.uplink import CloudReached

@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
 from modules.taskmanager.cloud.features.images.rules import DigestFacts, LoginFacts

@@ -62,7 +62,7 @@ def all_uses():
     """Return the place, the pattern and the method of each use in the source."""
     files = (path for top in ("beehive", "modules", "cmd") for path in sorted((TOP / top).rglob("*.py")))
     uses = [(f"{path.relative_to(TOP)}:{line}", *use) for path in files for line, *use in patterns_of(path)]
-    for name, value in vars(importlib.import_module("beehive.api.limits")).items():
+    for name, value in vars(importlib.import_module("beehive.api.values.limits")).items():
         if name.isupper() and isinstance(value, str):
             uses.append((name, re.compile(value), "fullmatch"))
     return uses

@@ -12,7 +12,7 @@ import struct
 import tempfile
 from pathlib import Path
 
-from beehive.api.remarks.codes import known_code
+from beehive.api.objects.remarks.codes import known_code
 
 LOGS = ("-wal", "-shm")
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"

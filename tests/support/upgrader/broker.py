@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.config import Duration
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.remarks import ON_PROCESSES, ON_SETTINGS, all_remarks

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from beehive.api.work import ConfigUpdate
+from beehive.api.objects.kind_specs import ConfigUpdate
 from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import TaskSpec
 from tests.support.fakes.edge_host import OLD, EdgeHost, program

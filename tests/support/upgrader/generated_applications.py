@@ -20,7 +20,7 @@ from pathlib import Path
 
 from msgspec.structs import asdict, replace
 
-from beehive.api.remarks.status import remarks_of
+from beehive.api.objects.remarks.status import remarks_of
 from beehive.errors import RejectedError
 from modules.clients.images import host_architecture
 from modules.clients.oci import RELEASE_IN_IMAGE

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from beehive.api.nodeupgradejob import UPGRADE, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import UPGRADE, NodeUpgradeJob
 from beehive.messages import wire
 from beehive.messages.host import RunStep
 from beehive.messages.tasks import TaskSpec

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from beehive.api.work import Pull
+from beehive.api.objects.kind_specs import Pull
 from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import TaskSpec
 from modules.upgrader.config import Config

@@ -11,12 +11,12 @@ from unittest.mock import patch
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy
-from beehive.api import noderollout as api
-from beehive.api.kinds import KINDS, UPGRADES, decode_spec
-from beehive.api.meta import condition
-from beehive.api.node import NodeSpec
-from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.nodes.node import NodeSpec
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.kinds import KINDS, UPGRADES, decode_spec
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import NodeChanged, RecordEvent, Rejected

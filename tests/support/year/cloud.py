@@ -4,9 +4,9 @@ import asyncio
 
 from msgspec.structs import replace
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import NodeCondition
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
+from beehive.api.nodes.node import NodeCondition
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.fleet import (
     InventoryReported,

@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.virtual_time import virtual_environment
 from tests.support.samples.noderollouts import REST, decoded, manifest

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.inventory import Inventory, TargetInfo, encoded
-from beehive.api.node import NodeCondition, is_ready
+from beehive.api.nodes.inventory import Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import NodeCondition, is_ready
 from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.host import RunStep

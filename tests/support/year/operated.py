@@ -17,7 +17,7 @@ from random import Random
 
 from msgspec.structs import replace
 
-from beehive.api.kinds import UPGRADES, decode_spec
+from beehive.api.objects.kinds import UPGRADES, decode_spec
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import DeleteJob
 from beehive.messages.rollouts import RolloutsChanged

@@ -4,9 +4,9 @@ import asyncio
 
 from msgspec.structs import replace
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
-from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy, RebootPolicySpec
+from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.messages.kubernetes import Conflict, GetConfigMap, Patched, PatchObject
 from beehive.messages.reboot_policies import (
     ListRebootPolicies,

@@ -5,8 +5,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from beehive.api.attention import Objects
-from beehive.api.kinds import UPGRADES
+from beehive.api.objects.kinds import UPGRADES
 from beehive_cli.console.doctor import unattended as doctor
 from beehive_cli.console.doctor.findings import Check
 from beehive_cli.console.status import summarize
@@ -14,9 +13,10 @@ from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.fleet import Fleet
 from modules.clients.kube.responses import Reply
 from modules.informer.config import Config
+from modules.rules.attention import Objects
 
 try:
-    from beehive.api.agents import decode_strays
+    from beehive.api.nodes.stray_agents import decode_strays
     from beehive_cli.console.cluster_state import CloudRecords
 except ImportError:  # Release 0.8.0.
     CloudRecords = None

@@ -22,8 +22,8 @@ from pathlib import Path
 from random import Random
 from unittest import mock
 
-from beehive.api import noderollout as api
-from beehive.api.node import is_ready
+from beehive.api.nodes.node import is_ready
+from beehive.api.objects import noderollout as api
 from modules.notifier.config import Config
 from modules.notifier.module import Notifier
 from modules.rollout import config as rollout_config

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from random import Random
 from unittest import mock
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from beehive.errors import RejectedError
 from modules.informer import node_metrics
 from modules.rollout import metrics

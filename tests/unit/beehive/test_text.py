@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.text import one_line, shortened, utf8_size
 from modules.clients.kube import responses
 from modules.etcdmanager.probe.errors import describe_error

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.limits import CLOCK
+from beehive.api.values.limits import CLOCK
 from modules.upgrader.redaction import arguments_of, without_secrets, without_values
 
 _HIDDEN = "[removed]"

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from beehive.api import crd
-from beehive.api.node import Node
+from beehive.api.crd import upgrade_job_crd
+from beehive.api.nodes.node import Node
 from beehive.errors import RejectedError
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
@@ -82,7 +82,7 @@ async def _forbidden_changes(cluster: Cluster, user: str) -> AsyncIterator[tuple
         "beehive-pods": cluster.path("pods", at(pod, "metadata", "name")) if pod else "",
         "beehive-nodes": f"{NODES}/{node.metadata.name}" if node else "",
         "beehive-webhooks": f"{WEBHOOKS[0]}/beehive",
-        "beehive-crds": f"{DEFINITIONS}/{crd.NAME}",
+        "beehive-crds": f"{DEFINITIONS}/{upgrade_job_crd.NAME}",
     }
     for policy, path in paths.items():
         if not path:

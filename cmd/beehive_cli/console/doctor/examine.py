@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import yaml
 
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
 from beehive.config import Source, load, with_ambiguous
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime.process import sections

@@ -6,13 +6,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from beehive.api import noderollout
-from beehive.api.attention import Topic
-from beehive.api.etcd import TURN_KEY, Turn, decode_turn
-from beehive.api.inventory import connection_of, inventory_of, is_connected
-from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_edge, is_etcd
-from beehive.api.nodeupgradejob import API_VERSION, PLURAL
-from beehive.api.version import is_newer
+from beehive.api.nodes.inventory import connection_of, inventory_of, is_connected
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_edge, is_etcd
+from beehive.api.objects import noderollout
+from beehive.api.objects.etcd import TURN_KEY, Turn, decode_turn
+from beehive.api.objects.nodeupgradejob import API_VERSION, PLURAL
+from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError
 from beehive.text import shortened, some
 from beehive_cli.console import etcd as etcd_report
@@ -21,6 +20,7 @@ from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
 from modules.etcdmanager.decide.voter_checks import COUNTING
 from modules.etcdmanager.publish.report import Report
+from modules.rules.attention import Topic
 from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"

@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from beehive.api.attention.certificates import remedy_for
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.files import read_bytes
 from beehive.text import some
@@ -26,6 +25,7 @@ from modules.clients.net import trust
 from modules.clients.net.proxy import choose, for_hub
 from modules.edgehub import identity, renewal
 from modules.edgehub.clock import SET_CLOCK, hub_time
+from modules.rules.attention.certificates import remedy_for
 from modules.upgrader.agent.interface import (
     PROBE,
     Hosts,

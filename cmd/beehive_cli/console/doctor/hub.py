@@ -10,10 +10,10 @@ from urllib.parse import urlsplit
 import anyio
 from cryptography import x509
 
-from beehive.api.certificates import YEAR
-from beehive.api.inventory import Inventory, inventory_of, is_connected
-from beehive.api.node import CONTROL_PLANE_LABEL, Node
-from beehive.api.version import is_newer
+from beehive.api.nodes.certificates import YEAR
+from beehive.api.nodes.inventory import Inventory, inventory_of, is_connected
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node
+from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from beehive_cli.console.doctor.cluster import Cluster, Object, at, helm_list

@@ -7,13 +7,14 @@ from typing import Any
 import anyio
 import msgspec
 
-from beehive.api import crd, noderebootpolicy, noderollout_crd
-from beehive.api.kind_crd import kind_crd
-from beehive.api.kinds import OPTIONAL_KINDS
-from beehive.api.node import Node
-from beehive.api.noderebootpolicy_crd import policy_crd
-from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
-from beehive.api.version import numbers
+from beehive.api.crd import noderollout_crd, upgrade_job_crd
+from beehive.api.crd.kind_crd import kind_crd
+from beehive.api.crd.noderebootpolicy_crd import policy_crd
+from beehive.api.nodes.node import Node
+from beehive.api.objects import noderebootpolicy
+from beehive.api.objects.kinds import OPTIONAL_KINDS
+from beehive.api.objects.nodeupgradejob import GROUP, KIND, PLURAL
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError, UnavailableError
 from beehive_cli.console.doctor.cluster import CHART, Cluster, Object, at, has_condition
 from beehive_cli.console.doctor.findings import Check, Finding
@@ -48,7 +49,7 @@ async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
 async def crds(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the CRDs have all the versions and fields of this program's."""
     findings = [
-        await _required_crd(cluster, check, crd.crd(), "beehive crd"),
+        await _required_crd(cluster, check, upgrade_job_crd.crd(), "beehive crd"),
         await _required_crd(cluster, check, noderollout_crd.rollout_crd(), "beehive crd noderollouts"),
     ]
     for optional in (*map(kind_crd, OPTIONAL_KINDS), policy_crd()):

@@ -3,7 +3,7 @@
 import msgspec
 import yaml
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.console.doctor.cluster import Cluster, Object, at
 from beehive_cli.console.doctor.findings import Check, Finding
 from beehive_cli.console.doctor.fleet import JOBS

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import astuple
 
-from beehive.api.kinds import OPTIONAL_KINDS
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE
+from beehive.api.objects.kinds import OPTIONAL_KINDS
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.doctor.cluster import Cluster, Object, at

@@ -7,18 +7,14 @@ from typing import TypeVar
 
 import msgspec
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.attention import Objects, Topic, find_problems, groups
-from beehive.api.attention.jobs import has_ended, owner_uid
-from beehive.api.attention.model import Unreadable, changed_at
-from beehive.api.inventory import target_of
-from beehive.api.kinds import KINDS, JobKind, decode_job, reference
-from beehive.api.meta import condition
-from beehive.api.node import Node
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.noderollout import SOURCE_AVAILABLE, NodeRollout
-from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.selection import selected
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.kinds import KINDS, JobKind, decode_job, reference
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.noderollout import SOURCE_AVAILABLE, NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.attention import sentence
@@ -32,6 +28,10 @@ from beehive_cli.console.status import describe_kind
 from modules.notifier import receivers, record
 from modules.notifier.urls import explain_unknown, find_risk, receiver_id, urls_in
 from modules.rollout.plan.offers import image_of, registry_of
+from modules.rules.attention import Objects, Topic, find_problems, groups
+from modules.rules.attention.jobs import has_ended, owner_uid
+from modules.rules.attention.model import Unreadable, changed_at
+from modules.rules.selection import selected
 
 T = TypeVar("T")
 _UNSEEN = 60.0

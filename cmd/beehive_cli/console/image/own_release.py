@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from beehive.api.target_names import valid_name
-from beehive.api.version import is_any_version, normalised, same
+from beehive.api.values.target_names import valid_name
+from beehive.api.values.version import is_any_version, normalised, same
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.image.archives import files_in, links_of_environments

@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from msgspec.structs import replace
 
-from beehive.api.version import all_numbers
+from beehive.api.values.version import all_numbers
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.image import archives, own_release
 from beehive_cli.console.image.own_release import TIMEOUT, Release, is_executable, runs_here

@@ -8,9 +8,10 @@ from typing import Any
 
 import anyio
 
-from beehive.api.kinds import kind_of, reference
-from beehive.api.noderollout import STOPPED_LABEL, owner_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kind_specs import summary_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.noderollout import STOPPED_LABEL, owner_of
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     SKIPPED,
@@ -19,13 +20,12 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.retries import refuse_resume, refuse_retry, retry_command
-from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.job.client import Jobs
 from beehive_cli.console.job.explain import ended
 from beehive_cli.console.output import parse_time
+from modules.rules.job_retries import refuse_resume, refuse_retry, retry_command
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import msgspec
 
-from beehive.api import window_spelling
-from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJob
-from beehive.api.validate import NO_SELECTOR, TWO_SELECTORS
-from beehive.api.version import image_tag
+from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJob
+from beehive.api.validation.job_rules import NO_SELECTOR, TWO_SELECTORS
+from beehive.api.values import window_spelling
+from beehive.api.values.version import image_tag
 from beehive.errors import RejectedError
 from beehive_cli.console.job.errors import problems_text
 from beehive_cli.console.manifests import policy_jobs, read, validate_text, with_version_hint

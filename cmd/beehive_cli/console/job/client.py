@@ -10,10 +10,10 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind, decode_job, find_kind
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.validate import printable
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind, decode_job, find_kind
+from beehive.api.objects.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.validation.job_rules import printable
 from beehive.errors import RejectedError
 from beehive_cli.console.job.errors import error_for
 from beehive_cli.console.resource import Kind, Patch, Resource, list_items

@@ -1,6 +1,6 @@
 """Turn the API server's error responses into messages that tell an operator what to do."""
 
-from beehive.api.kinds import UPGRADES, JobKind
+from beehive.api.objects.kinds import UPGRADES, JobKind
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.clients.kube.responses import Reply, error_message, status_of
 

@@ -3,10 +3,11 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from beehive.api.kinds import kind_of, outcome_of, reference
-from beehive.api.meta import condition
-from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import kind_of, outcome_of, reference
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of
+from beehive.api.objects.nodeupgradejob import (
     CHECK,
     COMPLETED,
     DEFAULT_TIMEOUT,
@@ -19,15 +20,14 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.reasons import REASONS, ReasonCode
-from beehive.api.retries import retry_command
-from beehive.api.tolerance import tolerance
-from beehive.api.waits import WaitCode, waits_of
-from beehive.api.work import work_of
+from beehive.api.objects.reasons import REASONS, ReasonCode
+from beehive.api.objects.waits import WaitCode, waits_of
+from beehive.api.values.tolerance import tolerance
 from beehive.text import some
 from beehive_cli.console.output import format_duration, parse_time
 from beehive_cli.console.view import change_of
 from beehive_cli.console.waits import describe_waits
+from modules.rules.job_retries import retry_command
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message
 from modules.taskmanager.cloud.rules.summary import VERIFY, step_of

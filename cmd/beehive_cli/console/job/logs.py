@@ -7,9 +7,9 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from beehive.api.kinds import kind_of
-from beehive.api.limits import MAX_LOGS
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.values.limits import MAX_LOGS
 from beehive.errors import BeehiveError, RejectedError
 from beehive.text import some
 from beehive_cli.console.job.client import Jobs

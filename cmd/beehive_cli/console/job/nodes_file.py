@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from beehive.api import limits
-from beehive.api.validate import is_text, printable
+from beehive.api.validation.job_rules import is_text, printable
+from beehive.api.values import limits
 from beehive.documents import DocumentError
 
 _HEADING = re.compile(r"names?|(node|host)(s|[ _-]?names?)?", re.IGNORECASE)

@@ -7,14 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
-from beehive.api.copies import is_copy
-from beehive.api.host_warnings import host_warnings, selector_warnings
-from beehive.api.inventory import INVENTORY, encoded, inventory_of
-from beehive.api.kinds import kind_of, reference
-from beehive.api.limits import MAX_CONCURRENCY
-from beehive.api.meta import condition
-from beehive.api.node import Node, is_ready
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.inventory import INVENTORY, encoded, inventory_of
+from beehive.api.nodes.node import Node, is_ready
+from beehive.api.objects.kind_specs import ConfigUpdate, summary_of, work_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -24,11 +22,11 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.selection import selected
-from beehive.api.tolerance import tolerance
-from beehive.api.validate import problems
-from beehive.api.warnings import spec_warnings
-from beehive.api.work import ConfigUpdate, summary_of, work_of
+from beehive.api.objects.restored import is_copy
+from beehive.api.validation.job_rules import problems
+from beehive.api.validation.warnings import spec_warnings
+from beehive.api.values.limits import MAX_CONCURRENCY
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -37,6 +35,8 @@ from beehive_cli.console.job.plan_fleet import absence, fleet_of
 from beehive_cli.console.job.plan_image import ImageCheck, ImageState
 from beehive_cli.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from beehive_cli.console.output import hanging_indent, wrapped
+from modules.rules.node_warnings import host_warnings, selector_warnings
+from modules.rules.selection import selected
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
 from modules.taskmanager.cloud.features.images.rules import DigestFacts
 from modules.taskmanager.cloud.plan import PendingUpdates, plan

@@ -5,9 +5,8 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from beehive.api.kinds import disrupts
-from beehive.api.kubeadm import drain_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kinds import disrupts
+from beehive.api.objects.nodeupgradejob import (
     IN_PROGRESS,
     PENDING,
 )
@@ -18,6 +17,7 @@ from beehive_cli.console.job.client import Jobs
 from beehive_cli.console.job.plan_etcd import with_verdict
 from beehive_cli.console.job.plan_image import check_image
 from modules.rollout.config import Prometheus
+from modules.rules.kubeadm import drain_of
 
 
 async def preview(

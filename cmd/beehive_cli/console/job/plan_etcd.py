@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 import msgspec
 
-from beehive.api.kinds import disrupts
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJobSpec
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import disrupts
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJobSpec
 from beehive.messages.etcd import QuorumEvaluated
 from beehive_cli.console.etcd import describe_unobserved
 from beehive_cli.console.job.plan import Group, Preview

@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import Mapping
 from datetime import datetime
 
-from beehive.api.inventory import connection_of, inventory_of, is_connected
-from beehive.api.node import Node
+from beehive.api.nodes.inventory import connection_of, inventory_of, is_connected
+from beehive.api.nodes.node import Node
 from beehive.messages.tasks import FEATURES
 from modules.taskmanager.cloud.plan import Fleet
 

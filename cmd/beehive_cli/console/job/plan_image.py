@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 import anyio
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE, NodeUpgradeJobSpec
-from beehive.api.work import work_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE, NodeUpgradeJobSpec
 from beehive.errors import RejectedError, UnavailableError
 
 _TIMEOUT = 5.0

@@ -9,14 +9,21 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_TARGET, target_of
-from beehive.api.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.skew import is_control_plane, server_versions, step_of
-from beehive.api.work import Reboot, work_of
+from beehive.api.nodes.inventory import AGENT_TARGET, target_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import Reboot, work_of
+from beehive.api.objects.nodeupgradejob import (
+    IN_PROGRESS,
+    PENDING,
+    SKIPPED,
+    JobStatus,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
 from beehive.environment import rfc3339
 from beehive.text import some
+from modules.rules.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
+from modules.rules.skew import is_control_plane, server_versions, step_of
 from modules.taskmanager.cloud.features.skew.rules import check_skew
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.rules.entries import entries_of

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import Unreachable
 from beehive.messages.workloads import QueryResult

@@ -3,8 +3,9 @@
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from beehive.api.kinds import kind_of, reference
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     PENDING,
@@ -14,10 +15,9 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.remarks.status import items_of
-from beehive.api.work import work_of
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.status import items_of
 from beehive.text import some
 from beehive_cli.console.job.explain import headline, reasons
 from beehive_cli.console.output import relative, since, table, wrapped

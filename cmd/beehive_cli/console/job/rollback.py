@@ -7,20 +7,20 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from beehive.api.inventory import history_of
-from beehive.api.kinds import kind_of, reference
-from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
-from beehive.api.limits import MAX_JOB_NAME_LENGTH
-from beehive.api.node import Node
-from beehive.api.noderollout import owner_of
-from beehive.api.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.validate import printable
-from beehive.api.version import is_version_for, same
-from beehive.api.work import ConfigUpdate, work_of
+from beehive.api.nodes.inventory import history_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import ConfigUpdate, work_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.noderollout import owner_of
+from beehive.api.objects.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.validation.job_rules import printable
+from beehive.api.values.limits import MAX_JOB_NAME_LENGTH
+from beehive.api.values.version import is_version_for, same
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.job.build import Manifest
 from beehive_cli.console.job.explain import ended
+from modules.rules.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from modules.taskmanager import codes
 
 DATA_WARNING = (

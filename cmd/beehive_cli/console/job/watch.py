@@ -10,10 +10,10 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
-from beehive.api.kinds import outcome_of
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, UNKNOWN, NodeUpgradeJob
-from beehive.api.tolerance import tolerance
-from beehive.api.work import work_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import outcome_of
+from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, UNKNOWN, NodeUpgradeJob
+from beehive.api.values.tolerance import tolerance
 from beehive_cli.console.job.explain import budget, remaining, title
 from beehive_cli.console.job.render import chosen, entry_row, others
 from beehive_cli.console.output import format_duration, parse_time

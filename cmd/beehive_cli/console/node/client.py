@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
 from beehive_cli.console.job.client import NODE_KIND, Jobs
 from beehive_cli.console.job.errors import error_for

@@ -1,6 +1,6 @@
 """`beehive node hold` and `release`: the patch of a Node's hold annotation, and what the command reports."""
 
-from beehive.api.node import HOLD, Node, has_cordon, hold_of
+from beehive.api.nodes.node import HOLD, Node, has_cordon, hold_of
 from beehive.errors import RejectedError
 from beehive_cli.console.resource import Patch
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from beehive.api.inventory import connection_of, inventory_of
-from beehive.api.node import Node, is_edge
+from beehive.api.nodes.inventory import connection_of, inventory_of
+from beehive.api.nodes.node import Node, is_edge
 from beehive.text import some
 from modules.taskmanager.codes import nodes as count_of_nodes
 

@@ -2,8 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from beehive.api.host_warnings import ownership_warning
-from beehive.api.inventory import (
+from beehive.api.nodes.inventory import (
     AGENT_TARGET,
     HEALTHY,
     TARGET_HISTORY,
@@ -12,13 +11,14 @@ from beehive.api.inventory import (
     TargetInfo,
     inventory_of,
 )
-from beehive.api.kinds import KINDS
-from beehive.api.node import HISTORY, Node
-from beehive.api.nodeupgradejob import SKIPPED
-from beehive.api.version import is_newer, same
+from beehive.api.nodes.node import HISTORY, Node
+from beehive.api.objects.kinds import KINDS
+from beehive.api.objects.nodeupgradejob import SKIPPED
+from beehive.api.values.version import is_newer, same
 from beehive.environment import rfc3339
 from beehive_cli.console.node.summary import HealthSummary, JobEntry, NodeSummary, RevocationSummary
 from beehive_cli.console.output import parse_time, relative, since, table, until, wrapped
+from modules.rules.node_warnings import ownership_warning
 from modules.taskmanager.codes import one_line
 
 _NONE = "-"

@@ -5,13 +5,13 @@ from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct
 
-from beehive.api.health import health_of
-from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
-from beehive.api.kinds import reference
-from beehive.api.node import Node, hold_of, is_ready
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeEntry, NodeUpgradeJob
-from beehive.api.remarks.status import warnings_of
+from beehive.api.nodes.inventory import Inventory, connection_of, inventory_of, running_version
+from beehive.api.nodes.node import Node, hold_of, is_ready
+from beehive.api.objects.kinds import reference
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.remarks.status import warnings_of
 from beehive_cli.console.view import change_of, message_of
+from modules.rules.health import health_of
 from modules.taskmanager.codes import clean_version, one_line
 
 _NO_INVENTORY = Inventory()

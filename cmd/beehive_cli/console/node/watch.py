@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.console.job.client import NODE_KIND
 from beehive_cli.console.list_watch import Update
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary

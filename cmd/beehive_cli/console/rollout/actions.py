@@ -11,15 +11,14 @@ from collections import defaultdict
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.kubeadm import KUBERNETES_TARGET
-from beehive.api.noderollout import NodeRollout
-from beehive.api.noderollout_validate import stored_problems, unlimited_stages
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.validate import printable
-from beehive.api.version import normalised, same
-from beehive.api.version_range import is_later
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.validation.job_rules import printable
+from beehive.api.validation.rollout_rules import stored_problems, unlimited_stages
+from beehive.api.values.version import normalised, same
+from beehive.api.values.version_range import is_later
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.console.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
@@ -27,6 +26,7 @@ from beehive_cli.console.resource import Patch
 from beehive_cli.console.rollout.client import invalid
 from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
 from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
+from modules.rules.kubeadm import KUBERNETES_TARGET
 from modules.taskmanager.codes import clean_version, nodes, one_line
 
 

@@ -8,11 +8,11 @@ import msgspec
 import yaml
 
 from beehive import documents
-from beehive.api import window_spelling
-from beehive.api.noderollout import API_VERSION, KIND, NodeRollout
-from beehive.api.noderollout_crd import rollout_schema
-from beehive.api.openapi import Schema
-from beehive.api.validate import printable
+from beehive.api.crd.noderollout_crd import rollout_schema
+from beehive.api.crd.openapi import Schema
+from beehive.api.objects.noderollout import API_VERSION, KIND, NodeRollout
+from beehive.api.validation.job_rules import printable
+from beehive.api.values import window_spelling
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive_cli.console.job import build as job_build

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.noderollout import API_VERSION, INVALID, PLURAL, NodeRollout, is_revised
+from beehive.api.objects.noderollout import API_VERSION, INVALID, PLURAL, NodeRollout, is_revised
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.job import errors as job_errors
 from beehive_cli.console.job.client import Jobs

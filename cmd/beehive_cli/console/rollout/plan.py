@@ -11,15 +11,13 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api import noderollout as api
-from beehive.api.host_warnings import host_warnings
-from beehive.api.kubeadm import upgrades_control_plane
-from beehive.api.node import Node, is_ready
-from beehive.api.noderollout import NodeRollout, Stage
-from beehive.api.noderollout_validate import rollout_warnings
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.tolerance import tolerance
-from beehive.api.waits import line_of
+from beehive.api.nodes.node import Node, is_ready
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout, Stage
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.waits import line_of
+from beehive.api.validation.rollout_rules import rollout_warnings
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import some
 from beehive_cli.console.job.plan_fleet import absence
@@ -33,6 +31,8 @@ from modules.rollout.plan.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATE
 from modules.rollout.plan.model import Observed
 from modules.rollout.plan.planner import take_snapshot
 from modules.rollout.plan.stage import explain_newer
+from modules.rules.kubeadm import upgrades_control_plane
+from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.codes import nodes as count_of
 
 

@@ -1,8 +1,8 @@
 """Describe what a rollout follows, which releases are offered, and what happens next."""
 
-from beehive.api import noderollout as api
-from beehive.api.meta import condition
-from beehive.api.noderollout import NodeRollout
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import NodeRollout
 from beehive_cli.console.output import relative, since
 from modules.taskmanager.codes import one_line
 

@@ -2,18 +2,18 @@
 
 from collections.abc import Sequence
 
-from beehive.api import noderollout as api
-from beehive.api.attention import inconclusive
-from beehive.api.meta import condition
-from beehive.api.noderollout import NodeRollout, Stage, StageStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.waits import WaitCode, waits_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import NodeRollout, Stage, StageStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode, waits_of
 from beehive_cli.console.job import render as job_render
 from beehive_cli.console.output import format_duration, parse_time, relative, since, table, wrapped
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.console.rollout.plan import gates
 from beehive_cli.console.rollout.releases import describe_releases
 from beehive_cli.console.waits import describe_waits
+from modules.rules.attention import inconclusive
 from modules.taskmanager.codes import one_line
 
 EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"

@@ -11,9 +11,9 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
-from beehive.api import noderollout as api
-from beehive.api.noderollout import NodeRollout
-from beehive.api.waits import waits_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.waits import waits_of
 from beehive.errors import RejectedError
 from beehive_cli.console.drawing import EscapingConsole
 from beehive_cli.console.rollout import render

@@ -105,7 +105,7 @@ def _crd_problem(crd: Any) -> str | None:
 
 
 def _own_crd() -> Mapping[str, Any]:
-    from beehive.api.crd import crd  # noqa: PLC0415 - needed only without --crd
+    from beehive.api.crd.upgrade_job_crd import crd  # noqa: PLC0415 - needed only without --crd
 
     return crd()
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from beehive.api.convert import converted
-from beehive.api.nodeupgradejob import GROUP
+from beehive.api.objects.nodeupgradejob import GROUP
+from beehive.api.v1alpha1.convert import converted
 from beehive.errors import RejectedError
 from beehive_cli.demo.apiserver import admission, status
 from beehive_cli.demo.apiserver.admission import Options

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.attention import find_problems
-from beehive.api.attention.groups import LIST_ALL
-from beehive.api.attention.model import AGENT, ETCD, FLEET, NODE
-from beehive.api.kinds import reference
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.kinds import reference
 from beehive.text import as_sentence
 from beehive_cli.console.fleet import AttentionItem, as_items
 from beehive_cli.ui.cluster import Snapshot
+from modules.rules.attention import find_problems
+from modules.rules.attention.groups import LIST_ALL
+from modules.rules.attention.model import AGENT, ETCD, FLEET, NODE
 
 _VIEWS = {NODE: "nodes", ETCD: "etcd", noderollout.KIND: "rollouts", noderebootpolicy.KIND: "policies"}
 

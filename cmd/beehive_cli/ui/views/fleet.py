@@ -6,12 +6,9 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.attention import find_problems
-from beehive.api.attention.results import find_failures
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import LabelSelector
-from beehive.api.selection import matches
-from beehive.api.version import all_numbers
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import LabelSelector
+from beehive.api.values.version import all_numbers
 from beehive_cli.console.fleet import SummarizedNode, count_versions, find_states
 from beehive_cli.console.job import build
 from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
@@ -19,6 +16,9 @@ from beehive_cli.console.status import describe_gaps, find_headline, group_items
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import show_items
+from modules.rules.attention import find_problems
+from modules.rules.attention.results import find_failures
+from modules.rules.selection import matches
 
 PAGE_SIZE = 50
 _MAX_PAGE_DIGITS = 9

@@ -4,10 +4,18 @@ import bisect
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
-from beehive.api.kinds import kind_of, outcome_of, reference
-from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.work import summary_of
+from beehive.api.objects.kind_specs import summary_of
+from beehive.api.objects.kinds import kind_of, outcome_of, reference
+from beehive.api.objects.noderollout import ROLLOUT_LABEL, STAGE_LABEL
+from beehive.api.objects.nodeupgradejob import (
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SUCCESSFUL,
+    UNKNOWN,
+    NodeEntry,
+    NodeUpgradeJob,
+)
 from beehive_cli.console.job import explain, logs
 from beehive_cli.console.job.explain import remedy
 from beehive_cli.console.job.render import entry_row

@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping
 
-from beehive.api.host_warnings import ownership_warning
-from beehive.api.inventory import Inventory, inventory_of
-from beehive.api.kinds import reference
+from beehive.api.nodes.inventory import Inventory, inventory_of
+from beehive.api.objects.kinds import reference
 from beehive_cli.console.node import render
 from beehive_cli.console.node.summary import entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items
+from modules.rules.node_warnings import ownership_warning
 
 
 def node_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:

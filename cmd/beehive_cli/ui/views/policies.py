@@ -4,15 +4,13 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.attention.jobs import owner_uid
-from beehive.api.attention.policies import share_nodes
-from beehive.api.inventory import inventory_of, is_connected
-from beehive.api.kinds import reference
-from beehive.api.node import Node, hold_of
-from beehive.api.noderebootpolicy import NodeRebootPolicy
-from beehive.api.nodeupgradejob import PENDING, NodeUpgradeJob, Window
-from beehive.api.waits import waits_of
+from beehive.api.nodes.inventory import inventory_of, is_connected
+from beehive.api.nodes.node import Node, hold_of
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.kinds import reference
+from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
+from beehive.api.objects.nodeupgradejob import PENDING, NodeUpgradeJob, Window
+from beehive.api.objects.waits import waits_of
 from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import window_preview
 from beehive_cli.console.output import serialized
@@ -21,6 +19,8 @@ from beehive_cli.console.waits import describe_waits
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items
+from modules.rules.attention.jobs import owner_uid
+from modules.rules.attention.policies import share_nodes
 
 _MAX_ROWS = 50
 

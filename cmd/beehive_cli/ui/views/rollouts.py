@@ -4,14 +4,13 @@ from collections.abc import Mapping
 
 import msgspec
 
-from beehive.api import noderollout as api
-from beehive.api.inventory import inventory_of
-from beehive.api.meta import condition
-from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.rollout_reasons import RolloutReason
-from beehive.api.selection import selected
-from beehive.api.waits import waits_of
+from beehive.api.nodes.inventory import inventory_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.noderollout import Check, NodeRollout, Stage, StageStatus
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import waits_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
 from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
@@ -26,6 +25,7 @@ from beehive_cli.ui.views.attention import items_of, list_items
 from beehive_cli.ui.views.jobs import job_row
 from beehive_cli.ui.views.policies import policy_row
 from modules.rollout.plan.jobs import owned_jobs
+from modules.rules.selection import selected
 
 
 def _row(rollout: NodeRollout, now: float) -> dict[str, object]:

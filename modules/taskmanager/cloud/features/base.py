@@ -6,7 +6,7 @@ from typing import ClassVar, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.bus.router import Kinds
 from beehive.messages.kubernetes import Rejected
 from beehive.messages.tasks import LeaseRequest, PrefetchReport, StartTask, TaskReport

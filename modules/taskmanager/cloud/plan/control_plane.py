@@ -9,13 +9,13 @@ exactly one host runs it, whichever leader or job asks. A control-plane node tha
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from beehive.api.inventory import target_of
-from beehive.api.kubeadm import NO_WAY_BACK, changes_minor, runs_kubeadm, upgrades_control_plane
-from beehive.api.node import version_of
-from beehive.api.nodeupgradejob import FAILURE, SKIPPED, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.version import is_newer, numbers
-from beehive.api.waits import WaitCode
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import version_of
+from beehive.api.objects.nodeupgradejob import FAILURE, SKIPPED, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import is_newer, numbers
 from beehive.text import some
+from modules.rules.kubeadm import NO_WAY_BACK, changes_minor, runs_kubeadm, upgrades_control_plane
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 

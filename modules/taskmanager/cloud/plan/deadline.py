@@ -1,7 +1,7 @@
 """End or requeue the InProgress entries that are overdue or cannot be started."""
 
-from beehive.api.node import is_ready, version_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.node import is_ready, version_of
+from beehive.api.objects.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
     IN_PROGRESS,
@@ -12,7 +12,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.version import same
+from beehive.api.values.version import same
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.drain.rules import is_drain_aborted
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, endangers_quorum

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from beehive.api.health import health_of, latest_inventory
-from beehive.api.inventory import HEALTHY, Health, Inventory
-from beehive.api.kinds import kind_of
-from beehive.api.node import Node, is_ready
-from beehive.api.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.nodes.inventory import HEALTHY, Health, Inventory
+from beehive.api.nodes.node import Node, is_ready
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.text import some
+from modules.rules.health import health_of, latest_inventory
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import find_left_broken
 from modules.taskmanager.cloud.rules.jobs import rollout_of

@@ -10,9 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of, outcome_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import summary_of
+from beehive.api.objects.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of, outcome_of
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -24,7 +25,6 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.work import summary_of
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, some
 from modules.taskmanager import codes

@@ -7,11 +7,10 @@ and the first one that does not allow the node decides. To add a rule, write its
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from beehive.api.health import may_be_unhealthy
-from beehive.api.inventory import INVENTORY
-from beehive.api.kinds import JobKind, disrupts
-from beehive.api.node import Node, hold_of, is_ready, ready_changed_at, version_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.inventory import INVENTORY
+from beehive.api.nodes.node import Node, hold_of, is_ready, ready_changed_at, version_of
+from beehive.api.objects.kinds import JobKind, disrupts
+from beehive.api.objects.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
     PENDING,
@@ -20,8 +19,9 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.waits import WaitCode
+from beehive.api.objects.waits import WaitCode
 from beehive.environment import rfc3339
+from modules.rules.health import may_be_unhealthy
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.features.images.rules import has_logins

@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES, MAX_LOGS
-from beehive.api.nodeupgradejob import FAILURE, JobStatus, NodeLog, NodeUpgradeJob
-from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
+from beehive.api.objects.nodeupgradejob import FAILURE, JobStatus, NodeLog, NodeUpgradeJob
+from beehive.api.validation.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
+from beehive.api.values.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES, MAX_LOGS
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import size

@@ -13,12 +13,11 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from beehive.api.inventory import connection_of, is_connected
-from beehive.api.kinds import kind_of
-from beehive.api.last_change import may_have_harmed
-from beehive.api.limits import MAX_NODES
-from beehive.api.node import hold_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.inventory import connection_of, is_connected
+from beehive.api.nodes.last_change import may_have_harmed
+from beehive.api.nodes.node import hold_of
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import (
     COMPLETED,
     FAILURE,
     IN_PROGRESS,
@@ -31,12 +30,13 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.selection import selected
-from beehive.api.size import base_size, fits
-from beehive.api.validate import problems
-from beehive.api.waits import WaitCode
+from beehive.api.objects.waits import WaitCode
+from beehive.api.validation.job_rules import problems
+from beehive.api.validation.size import base_size, fits
+from beehive.api.values.limits import MAX_NODES
 from beehive.environment import rfc3339
 from beehive.text import some
+from modules.rules.selection import selected
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
 from modules.taskmanager.cloud.features.images.rules import digests_for

@@ -4,10 +4,10 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import product
 
-from beehive.api.kinds import kind_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
-from beehive.api.selection import selected
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
+from modules.rules.selection import selected
 from modules.taskmanager.cloud.features.wait_for.rules import held_up_nodes
 from modules.taskmanager.cloud.plan.phases import is_settled, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries

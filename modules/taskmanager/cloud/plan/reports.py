@@ -19,9 +19,10 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
-from beehive.api.noderollout import owner_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import UPGRADES, JobKind, kind_of, verifies
+from beehive.api.objects.noderollout import owner_of
+from beehive.api.objects.nodeupgradejob import (
     CHECK,
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -36,10 +37,9 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.text import read_temporary_fault, write_message
-from beehive.api.version import agent_version, same_tag
-from beehive.api.work import work_of
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.text import read_temporary_fault, write_message
+from beehive.api.values.version import agent_version, same_tag
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes

@@ -4,9 +4,10 @@ from collections.abc import Iterable
 
 import msgspec
 
-from beehive.api.inventory import running_version
-from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.inventory import running_version
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import (
     IN_PROGRESS,
     INIT,
     PENDING,
@@ -15,7 +16,6 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.work import work_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.reboot.rules import note_clearance
 from modules.taskmanager.cloud.features.wait_for.rules import note_last_end

@@ -8,8 +8,8 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from beehive.api.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import PlanContext
 

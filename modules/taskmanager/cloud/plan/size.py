@@ -8,7 +8,7 @@ from itertools import zip_longest
 
 import msgspec
 
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     PENDING,
@@ -18,13 +18,13 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import Remark
-from beehive.api.remarks.fitting import shorter_forms
-from beehive.api.remarks.status import as_bits, warnings_of
-from beehive.api.remarks.text import write_message
-from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
-from beehive.api.version import same
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import Remark
+from beehive.api.objects.remarks.fitting import shorter_forms
+from beehive.api.objects.remarks.status import as_bits, warnings_of
+from beehive.api.objects.remarks.text import write_message
+from beehive.api.validation.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
+from beehive.api.values.version import same
 from beehive.text import shortened
 
 _LARGE = 500

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.nodeupgradejob import NEW, JobStatus, NodeEntry
+from beehive.api.objects.nodeupgradejob import NEW, JobStatus, NodeEntry
 from beehive.messages.kubernetes import PatchOperation
 
 Patch = tuple[PatchOperation, ...]

@@ -5,15 +5,15 @@ the Suspended condition tells this from a later, ordinary suspension. That reaso
 "held", because they are released. In the code, only a node is held.
 """
 
-from beehive.api.convert import MAX_ANNOTATIONS_SIZE
-from beehive.api.copies import ORIGINAL_UID, is_copy
-from beehive.api.kinds import reference
-from beehive.api.meta import condition
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
-from beehive.api.retries import refuse_resume
-from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
+from beehive.api.objects.kinds import reference
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
+from beehive.api.objects.restored import ORIGINAL_UID, is_copy
+from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of
+from beehive.api.v1alpha1.convert import MAX_ANNOTATIONS_SIZE
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.kubernetes import PatchOperation
+from modules.rules.job_retries import refuse_resume
 
 HELD = "Held"
 """The reason of the conditions and of the Event."""

@@ -7,11 +7,11 @@ it stops its service. The jobs of a rollout's attempt share their builds if they
 import re
 from collections.abc import Iterator, Sequence
 
-from beehive.api import limits
-from beehive.api.noderollout import ATTEMPT_LABEL, REVISION_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, SUCCESSFUL, Build, NodeEntry, NodeUpgradeJob
-from beehive.api.rollout_records import release_of
-from beehive.api.version import canonical
+from beehive.api.nodes.rollout_records import release_of
+from beehive.api.objects.noderollout import ATTEMPT_LABEL, REVISION_LABEL, UID_LABEL
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, KIND, SUCCESSFUL, Build, NodeEntry, NodeUpgradeJob
+from beehive.api.values import limits
+from beehive.api.values.version import canonical
 from modules.taskmanager.cloud.rules.entries import entries_of
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import PlanContext

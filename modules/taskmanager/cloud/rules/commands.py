@@ -4,9 +4,9 @@ import math
 
 from msgspec.structs import replace
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.rollout_records import origin_of, release_of
+from beehive.api.nodes.node import Node
+from beehive.api.nodes.rollout_records import origin_of, release_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
 from modules.taskmanager.cloud.rules.builds import needs_binding
 from modules.taskmanager.cloud.rules.entries import deadline

@@ -2,19 +2,19 @@
 
 from functools import lru_cache
 
-from beehive.api.health import latest_inventory
-from beehive.api.inventory import DOWN, inventory_of, is_connected, running_version, target_of
-from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import is_ready
-from beehive.api.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_records import release_of
-from beehive.api.selection import is_candidate, matches
-from beehive.api.version import all_numbers, is_newer, same
-from beehive.api.waits import WaitCode
-from beehive.api.work import work_of
+from beehive.api.nodes.inventory import DOWN, inventory_of, is_connected, running_version, target_of
+from beehive.api.nodes.node import is_ready
+from beehive.api.nodes.rollout_records import release_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.limits import MAX_VERSION_LENGTH
+from beehive.api.values.version import all_numbers, is_newer, same
 from beehive.environment import parse_time
 from beehive.messages.tasks import TARGETS_FEATURE
+from modules.rules.health import latest_inventory
+from modules.rules.selection import is_candidate, matches
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.targets import lacks_target, misreads_version

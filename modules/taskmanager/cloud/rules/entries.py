@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
     IN_PROGRESS,
@@ -14,8 +14,8 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJobSpec,
 )
-from beehive.api.reasons import ReasonCode
-from beehive.api.tolerance import tolerance
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import parse_time, rfc3339
 from modules.taskmanager import codes
 

@@ -1,8 +1,8 @@
 """Questions about a job as a whole."""
 
-from beehive.api.noderollout import UID_LABEL
-from beehive.api.nodeupgradejob import KIND, NEW, NodeUpgradeJob
-from beehive.api.retries import policy_of
+from beehive.api.objects.noderollout import UID_LABEL
+from beehive.api.objects.nodeupgradejob import KIND, NEW, NodeUpgradeJob
+from modules.rules.job_retries import policy_of
 from modules.taskmanager import codes
 
 

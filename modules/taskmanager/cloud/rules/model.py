@@ -6,9 +6,9 @@ from typing import Any, TypeAlias, TypeVar, cast
 
 from msgspec import Struct
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import KEEP_DATA_FEATURE, ROLLBACK_FEATURE, TaskReport, WatchHealth
 from modules.taskmanager.cloud.rules.node_index import NodeIndex

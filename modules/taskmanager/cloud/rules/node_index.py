@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 
-from beehive.api.health import may_be_unhealthy
-from beehive.api.inventory import INVENTORY, inventory_of
-from beehive.api.node import Node, is_ready
-from beehive.api.skew import API_SERVER_LABELS
+from beehive.api.nodes.inventory import INVENTORY, inventory_of
+from beehive.api.nodes.node import Node, is_ready
+from modules.rules.health import may_be_unhealthy
+from modules.rules.skew import API_SERVER_LABELS
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
 Group = tuple[str | None, ...]

@@ -5,7 +5,7 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import CORDON, KEEP_CORDONED, Cordon, Node
+from beehive.api.nodes.node import CORDON, KEEP_CORDONED, Cordon, Node
 
 _cordon = msgspec.json.Decoder(Cordon).decode
 _MAX_ANNOTATION_LENGTH = 2048

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec import Struct
 
-from beehive.api.kinds import UPGRADES, JobKind, kind_of
-from beehive.api.meta import Condition, condition, set_condition
-from beehive.api.nodeupgradejob import (
+from beehive.api.objects.kinds import UPGRADES, JobKind, kind_of
+from beehive.api.objects.meta import Condition, condition, set_condition
+from beehive.api.objects.nodeupgradejob import (
     BACK_UP,
     CHECK,
     COMPLETED,
@@ -25,10 +25,10 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.remarks.status import count_warnings
-from beehive.api.size import json_size
-from beehive.api.tolerance import tolerance
-from beehive.api.waits import WaitCode, WaitStatus, line_of, wait_of
+from beehive.api.objects.remarks.status import count_warnings
+from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of
+from beehive.api.validation.size import json_size
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import shortened
 from modules.taskmanager import codes

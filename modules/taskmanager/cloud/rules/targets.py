@@ -1,11 +1,11 @@
 """The gates for a job that names its target: the node's agent must understand the task, and its host must have it."""
 
-from beehive.api.inventory import TargetInfo, inventory_of, parsed, target_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
-from beehive.api.version import is_version
-from beehive.api.waits import WaitCode
-from beehive.api.work import work_of
+from beehive.api.nodes.inventory import TargetInfo, inventory_of, parsed, target_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import is_version
 from beehive.messages.tasks import TARGETS_FEATURE, required_features
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeUpgradeJobSpec
-from beehive.api.version import canonical
-from beehive.api.work import ConfigUpdate, work_of
+from beehive.api.objects.kind_specs import ConfigUpdate, work_of
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeUpgradeJobSpec
+from beehive.api.values.version import canonical
 from beehive.messages.tasks import TaskSpec
 
 

@@ -6,11 +6,11 @@ that can be reached is cancelled. Unless it has begun `Upgrade`, it then reports
 
 import math
 
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
-from beehive.api.windows import ALWAYS_OPEN, WindowState, window_state
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.environment import rfc3339
+from modules.rules.windows import ALWAYS_OPEN, WindowState, window_state
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.api.version import is_any_version, same
+from beehive.api.values.version import is_any_version, same
 from modules.upgrader.host.application import release_list
 from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, UNKNOWN, content_of, stamp_of, status_of
 from modules.upgrader.host.application.trees import MAIN, Tree

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.text import some
 from modules.upgrader.host.application.trees import Tree
 from modules.upgrader.host.names import keadm_log

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from modules.clients.file_digests import digest_of
 from modules.upgrader.host.application import records, release_list
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN, content_of

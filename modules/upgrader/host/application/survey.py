@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import same
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, DIRECTORY, LINK, stamp_of, status_of

@@ -9,7 +9,7 @@ import yaml
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.clients.file_digests import digest_of

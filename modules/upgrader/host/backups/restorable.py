@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from modules.upgrader.host import view

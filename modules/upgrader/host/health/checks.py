@@ -5,8 +5,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from beehive.api.reasons import ReasonCode
-from beehive.api.version import is_newer, same
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.version import is_newer, same
 from beehive.errors import RejectedError
 from modules.clients.linux import resources
 from modules.upgrader.config import Limits

@@ -7,7 +7,7 @@ import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from modules.upgrader.host.execution.external import fill_placeholders
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host

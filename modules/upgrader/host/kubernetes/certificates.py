@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.certificates import YEAR, Certificate, Renewal
+from beehive.api.nodes.certificates import YEAR, Certificate, Renewal
 from beehive.documents import read_yaml
 from beehive.files import read_bytes
 from modules.clients.rancher import flag

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import yaml
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import read_bytes
 from beehive.text import shortened

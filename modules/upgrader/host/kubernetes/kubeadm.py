@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api.version import is_newer, is_version, same
+from beehive.api.values.version import is_newer, is_version, same
 from beehive.documents import read_yaml
 from beehive.files import read_text
 from modules.upgrader.host.files import read_json

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from beehive.api.version import same
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
 from modules.upgrader.host.backups.backup import Backup

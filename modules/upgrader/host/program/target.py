@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from beehive.api.version import is_version
+from beehive.api.values.version import is_version
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from modules.clients.file_digests import digest_of

@@ -3,7 +3,7 @@
 import itertools
 import re
 
-from beehive.api.version import is_any_version, normalised
+from beehive.api.values.version import is_any_version, normalised
 
 _SUFFIX = r"(?:-[0-9A-Za-z_.-]*[0-9A-Za-z_])?(?:\+[0-9A-Za-z_.-]*[0-9A-Za-z_])?"
 _THREE_NUMBERS = re.compile(

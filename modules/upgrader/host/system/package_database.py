@@ -5,7 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from beehive.api.version import is_any_version, normalised
+from beehive.api.values.version import is_any_version, normalised
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
 _TIMEOUT = 20.0

@@ -12,8 +12,8 @@ import msgspec
 import yaml
 from msgspec.structs import replace
 
-from beehive.api.target_names import name_advice, valid_name
-from beehive.api.version import same
+from beehive.api.values.target_names import name_advice, valid_name
+from beehive.api.values.version import same
 from beehive.config import drop_in_directory
 from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from modules.clients.images import host_architecture

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
-from beehive.api.limits import MAX_UPDATE_FIELDS
+from beehive.api.values.limits import MAX_UPDATE_FIELDS
 from beehive.text import shortened
 from modules.upgrader.kinds.configuration import tree
 from modules.upgrader.kinds.configuration.effective import DEFAULT

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError
 from modules.upgrader.host.discovery import database_path, listener_url, node_name
 from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree

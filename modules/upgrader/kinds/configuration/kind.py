@@ -5,9 +5,9 @@ import contextlib
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
-from beehive.api.reasons import ReasonCode
-from beehive.api.work import ConfigUpdate
+from beehive.api.objects.kind_specs import ConfigUpdate
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.objects.reasons import ReasonCode
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskSpec

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from modules.upgrader.host.discovery import listener_url
 from modules.upgrader.kinds.configuration import kubelet_fields, schema, tree, values
 from modules.upgrader.kinds.configuration.effective import DEFAULT, Effective, Program, Sources

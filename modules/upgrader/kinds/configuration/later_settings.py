@@ -11,8 +11,8 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.version import is_newer, same
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.values.version import is_newer, same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.attempt.change import Change, Restorer

@@ -10,9 +10,9 @@ from collections.abc import Callable
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import ROLL_BACK
-from beehive.api.reasons import ReasonCode
-from beehive.api.version import same
+from beehive.api.objects.nodeupgradejob import ROLL_BACK
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened

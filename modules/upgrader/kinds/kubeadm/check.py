@@ -7,10 +7,10 @@ from pathlib import Path
 import anyio
 import yaml
 
-from beehive.api.kubeadm import NO_WAY_BACK
-from beehive.api.version import is_newer, numbers
+from beehive.api.values.version import is_newer, numbers
 from beehive.errors import RejectedError
 from modules.clients.linux import resources
+from modules.rules.kubeadm import NO_WAY_BACK
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import KEADM, DiskSpace, require_disk_space
 from modules.upgrader.host.host import Host

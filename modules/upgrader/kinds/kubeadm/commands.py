@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from beehive.api.version import canonical, numbers, same
+from beehive.api.values.version import canonical, numbers, same
 from beehive.errors import RejectedError
 from beehive.files import read_text
 from modules.upgrader.host.execution.root_shell import RootShell, is_variable

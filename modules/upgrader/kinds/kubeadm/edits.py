@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from beehive.api.version import numbers
+from beehive.api.values.version import numbers
 from beehive.errors import RejectedError
 from beehive.files import read_bytes
 from modules.clients.rancher import flag

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part

@@ -7,8 +7,8 @@ import contextlib
 import hashlib
 import platform
 
-from beehive.api.limits import MAX_ARCHITECTURES
-from beehive.api.nodeupgradejob import Build
+from beehive.api.objects.nodeupgradejob import Build
+from beehive.api.values.limits import MAX_ARCHITECTURES
 from beehive.errors import UnavailableError
 from modules.clients.images import host_architecture
 from modules.upgrader.attempt.kind import Step

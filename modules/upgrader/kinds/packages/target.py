@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-from beehive.api.version import canonical, same
+from beehive.api.values.version import canonical, same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.record import open_records
 from modules.upgrader.host.backups.backup import read_manifest

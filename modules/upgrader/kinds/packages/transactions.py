@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.version import canonical
+from beehive.api.values.version import canonical
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.host import Host

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.executor import Attempt, Part

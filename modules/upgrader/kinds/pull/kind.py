@@ -7,8 +7,8 @@ from pathlib import Path
 import anyio.to_thread
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ImageResult
-from beehive.api.work import PULL, Pull
+from beehive.api.objects.kind_specs import PULL, Pull
+from beehive.api.objects.nodeupgradejob import CHECK, ImageResult
 from beehive.errors import RejectedError
 from beehive.messages.host import RunStep, StepDone, StepProgress, WatchStep
 from beehive.messages.logins import RegistryLogin

@@ -13,8 +13,8 @@ from typing import TypeAlias
 import anyio
 import anyio.to_thread
 
-from beehive.api.nodeupgradejob import ImageResult
-from beehive.api.work import ALWAYS, Pull
+from beehive.api.objects.kind_specs import ALWAYS, Pull
+from beehive.api.objects.nodeupgradejob import ImageResult
 from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin

@@ -4,9 +4,9 @@ import anyio.to_thread
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, UPGRADE
-from beehive.api.reasons import ReasonCode
-from beehive.api.work import Reboot
+from beehive.api.objects.kind_specs import Reboot
+from beehive.api.objects.nodeupgradejob import CHECK, UPGRADE
+from beehive.api.objects.reasons import ReasonCode
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.deferral import DeferredError

@@ -6,9 +6,9 @@ import time
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.certificates import Certificate, Renewal
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.nodes.certificates import Certificate, Renewal
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.limits import MAX_LOG_LINES
-from beehive.api.reasons import ReasonCode
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.remarks.text import write_message
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.text import write_message
+from beehive.api.values.limits import MAX_LOG_LINES
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError

@@ -11,9 +11,16 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from beehive.api import v1alpha1
-from beehive.api.convert import MAX_ANNOTATIONS_SIZE, ONLY_V1ALPHA1, ONLY_V1ALPHA2, V1ALPHA1, V1ALPHA2, converted
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.v1alpha1.convert import (
+    MAX_ANNOTATIONS_SIZE,
+    ONLY_V1ALPHA1,
+    ONLY_V1ALPHA2,
+    V1ALPHA1,
+    V1ALPHA2,
+    converted,
+)
 from beehive.errors import RejectedError
 from tests.support.samples.job_specs import DEFAULTS, job1, job2
 from tests.support.samples.job_strategies import JOBS1, JOBS2, STATUS1, STATUS2

@@ -8,12 +8,12 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from beehive.api import limits
-from beehive.api.crd import crd, crd_yaml, schema
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.openapi import Converter, docstrings, merged
-from beehive.api.schema_rules import OF_FIELDS, OF_OBJECTS
-from beehive.api.validate import problems
+from beehive.api.crd.openapi import Converter, docstrings, merged
+from beehive.api.crd.schema_rules import OF_FIELDS, OF_OBJECTS
+from beehive.api.crd.upgrade_job_crd import crd, crd_yaml, schema
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.validation.job_rules import problems
+from beehive.api.values import limits
 from beehive_cli import inspect
 from tests import TOP
 from tests.support.tools.schemas import every

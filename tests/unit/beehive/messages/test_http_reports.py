@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages import wire

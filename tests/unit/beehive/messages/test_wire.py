@@ -10,8 +10,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ActionResult
-from beehive.api.reasons import REASONS
+from beehive.api.objects.nodeupgradejob import ActionResult
+from beehive.api.objects.reasons import REASONS
 from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import (

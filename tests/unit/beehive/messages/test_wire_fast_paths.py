@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from beehive.api.reasons import NONE, OTHER, REASONS, ReasonCode, bounded
+from beehive.api.objects.reasons import NONE, OTHER, REASONS, ReasonCode, bounded
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime.metrics import CORE_METRICS
 from modules.registry import MODULES

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
-from beehive.api.node import NodeCondition
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
+from beehive.api.nodes.node import NodeCondition
 from beehive.environment import rfc3339
 from beehive_cli.console.doctor import hub
 from beehive_cli.console.doctor.findings import Check

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.work import ConfigUpdate, Pull, Reboot
+from beehive.api.objects.kind_specs import ConfigUpdate, Pull, Reboot
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt, Waiting
 from beehive.messages.uplink import Link

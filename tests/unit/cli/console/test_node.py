@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.node import HISTORY, HOLD, NodeCondition
-from beehive.api.nodeupgradejob import JobStatus
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import HISTORY, HOLD, NodeCondition
+from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.node import hold, render

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
 from beehive_cli.console.image import acceptance
 from modules.clients.images.request import Limits

@@ -6,11 +6,9 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.attention import Objects, find_problems
-from beehive.api.attention.model import Unreadable
-from beehive.api.etcd import Turn
-from beehive.api.noderollout import UID_LABEL
-from beehive.api.waits import line_of, wait_of
+from beehive.api.objects.etcd import Turn
+from beehive.api.objects.noderollout import UID_LABEL
+from beehive.api.objects.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from beehive_cli.console import etcd
 from beehive_cli.console.cluster_state import CloudRecords, read_records
@@ -25,6 +23,8 @@ from modules.etcdmanager.decide.voter_checks import COUNTING
 from modules.etcdmanager.publish.concerns import dated, state_of
 from modules.informer.config import Config
 from modules.notifier import notices
+from modules.rules.attention import Objects, find_problems
+from modules.rules.attention.model import Unreadable
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import DEAD, NOW, THREE, WELL
 from tests.support.fakes.jobs import NEW, OLD, START, a_node

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive_cli.console import etcd
 from beehive_cli.console.job import plan as jobs_plan

@@ -2,8 +2,15 @@
 
 import pytest
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import (
+    ActionResult,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+    Rollback,
+)
 from beehive_cli.console.view import Row, bar, lines, message_of, row, summary
 
 

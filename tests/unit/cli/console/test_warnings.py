@@ -6,9 +6,8 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from beehive.api.attention import find_problems
-from beehive.api.noderollout import Failure, RolloutWarning
-from beehive.api.remarks.codes import Remark, RemarkCode, meaning_of
+from beehive.api.objects.noderollout import Failure, RolloutWarning
+from beehive.api.objects.remarks.codes import Remark, RemarkCode, meaning_of
 from beehive_cli.console.node import render as node_render
 from beehive_cli.console.node.summary import entries_by_node, summary
 from beehive_cli.console.rollout import render, watch
@@ -16,6 +15,7 @@ from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.jobs import job_view
 from beehive_cli.ui.views.rollouts import rollout_view
 from modules.notifier.notices import about_news
+from modules.rules.attention import find_problems
 from tests.support.fakes.jobs import START, an_entry, with_status
 from tests.support.samples.attention import THEN, completed, host, job, objects_of, rollout
 

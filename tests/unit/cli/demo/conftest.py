@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive_cli.demo.apiserver.server import Config
 from tests.support.contracts.api import Api, Forget
 from tests.support.contracts.rollout import CRD

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry
 from beehive_cli.demo.hosts import SETTINGS
 from beehive_cli.demo.run import _next_scenarios
 from beehive_cli.demo.runner import Outcome

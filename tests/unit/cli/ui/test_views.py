@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
-from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import NodeCondition
-from beehive.api.noderebootpolicy import (
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import NodeCondition
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderebootpolicy import (
     UID_LABEL,
     HostRecord,
     HostSoak,
@@ -19,7 +19,7 @@ from beehive.api.noderebootpolicy import (
     RebootPolicySpec,
     RebootPolicyStatus,
 )
-from beehive.api.nodeupgradejob import JobStatus, LabelSelector
+from beehive.api.objects.nodeupgradejob import JobStatus, LabelSelector
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.cluster_state import CloudRecords

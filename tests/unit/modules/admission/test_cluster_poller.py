@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import anyio
 import pytest
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
+from beehive.api.objects.meta import ObjectMeta
 from beehive.messages.kubernetes import ListNodes
 from modules.admission.cluster_poller import ClusterPoller
 

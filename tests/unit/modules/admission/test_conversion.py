@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Raw
 
-from beehive.api.convert import V1ALPHA1, V1ALPHA2
+from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2
 from beehive.errors import RejectedError
 from modules.admission.conversion import (
     MAX_BYTES,

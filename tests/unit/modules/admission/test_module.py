@@ -9,9 +9,9 @@ from typing import Any
 import httpx
 import pytest
 
-from beehive.api.convert import V1ALPHA1
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.v1alpha1.convert import V1ALPHA1
 from beehive.messages.kubernetes import ListNodes, ListPods, Nodes, Pods, Rejected
 from modules.admission import conversion, review
 from modules.admission.module import Admission

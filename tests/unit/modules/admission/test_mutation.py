@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.crd import schema, schema_v1alpha1
+from beehive.api.crd.upgrade_job_crd import schema, schema_v1alpha1
 from modules.admission.mutation import mutated
 from modules.admission.review_types import AdmissionRequest, Response, encode_response
 from tests.support.admission.reviews import job, request

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Duration
 from beehive.errors import RuntimeFailedError
 from beehive.messages.kubernetes import (

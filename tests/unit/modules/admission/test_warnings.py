@@ -6,9 +6,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
-from beehive.api.nodeupgradejob import JobStatus, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
+from beehive.api.nodes.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import (
+    JobStatus,
+    LabelSelector,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+    Rollback,
+)
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
 from modules.admission.warnings import MAX_WARNING_LENGTH, warnings_for
 from tests.support.samples.job_specs import spec

@@ -5,7 +5,7 @@ import itertools
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.identities import Identity
+from beehive.api.nodes.identities import Identity
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, SendToNode, Session
 from beehive.messages.hubs import EvictSession, ProbeSession, SessionAlive
 from modules.bridge.directory import PROBE_TIMEOUT, REMEMBERED, Directory

@@ -5,7 +5,7 @@ import hashlib
 import msgspec
 import pytest
 
-from beehive.api.inventory import Inventory, TargetInfo
+from beehive.api.nodes.inventory import Inventory, TargetInfo
 from beehive.errors import RejectedError
 from beehive.messages import wire
 from beehive.messages.fleet import InventoryReported, SendToNode

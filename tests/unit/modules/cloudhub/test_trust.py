@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from beehive.api.inventory import INVENTORY, Inventory, encoded
+from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
 from beehive.environment import Environment
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PutSecret, RecordEvent, SecretChanged, Unreachable

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.host import StepDone

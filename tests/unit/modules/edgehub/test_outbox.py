@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages.tasks import ReportAck, TaskReport
 from modules.edgehub.outbox import Kept, Outbox, key, record
 

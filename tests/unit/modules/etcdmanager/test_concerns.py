@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.etcd import Turn, decode_turn
+from beehive.api.objects.etcd import Turn, decode_turn
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import LeadershipChanged

@@ -2,8 +2,8 @@
 
 import pytest
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeCondition, NodeStatus
+from beehive.api.nodes.node import Node, NodeCondition, NodeStatus
+from beehive.api.objects.meta import ObjectMeta
 from beehive.environment import rfc3339
 from modules.etcdmanager.decide.members import LEADER_MISSING, NOT_A_MEMBER, VOTER, MemberState
 from modules.etcdmanager.publish.conditions import (

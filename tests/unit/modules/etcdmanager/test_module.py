@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.etcd import TURN_KEY, Turn, decode_turn, encode_turn
-from beehive.api.node import NodeCondition
+from beehive.api.nodes.node import NodeCondition
+from beehive.api.objects.etcd import TURN_KEY, Turn, decode_turn, encode_turn
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError

@@ -6,7 +6,7 @@ import logging
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.node import NodeCondition, NodeInfo
+from beehive.api.nodes.node import NodeCondition, NodeInfo
 from beehive.environment import Environment, rfc3339
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.config import OWN_NAME, Config

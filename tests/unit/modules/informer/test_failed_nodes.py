@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import INVENTORY
+from beehive.api.nodes.inventory import INVENTORY
 from beehive.environment import rfc3339
 from modules.informer.failed_nodes import count_failed_nodes
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from beehive.api.lease import Lease, LeaseSpec
-from beehive.api.meta import ObjectMeta
+from beehive.api.objects.lease import Lease, LeaseSpec
+from beehive.api.objects.meta import ObjectMeta
 from modules.informer.lease import (
     Acquire,
     ElectionSettings,

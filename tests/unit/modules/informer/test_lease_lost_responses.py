@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
-from beehive.api.lease import Lease
+from beehive.api.objects.lease import Lease
 from beehive.environment import Environment
 from beehive_cli.demo.apiserver import builtin
 from beehive_cli.demo.apiserver.application import Application

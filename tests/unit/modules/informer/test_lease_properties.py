@@ -4,7 +4,7 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from beehive.api.lease import Lease
+from beehive.api.objects.lease import Lease
 from modules.informer.lease import (
     Acquire,
     ElectionSettings,

@@ -2,7 +2,7 @@
 
 import itertools
 
-from beehive.api.nodeupgradejob import ActionResult, Drain, JobStatus, NodeEntry, Window
+from beehive.api.objects.nodeupgradejob import ActionResult, Drain, JobStatus, NodeEntry, Window
 from beehive.environment import Environment, rfc3339
 from beehive.module_metrics import ModuleMetrics
 from modules.clients.kube.cache import Changed, Gone

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (

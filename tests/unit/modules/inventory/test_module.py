@@ -6,10 +6,9 @@ import contextlib
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.attention import hosts
-from beehive.api.identities import IDENTITY, Identity
-from beehive.api.inventory import INVENTORY, connection_of, is_connected
-from beehive.api.node import NodeCondition
+from beehive.api.nodes.identities import IDENTITY, Identity
+from beehive.api.nodes.inventory import INVENTORY, connection_of, is_connected
+from beehive.api.nodes.node import NodeCondition
 from beehive.config import Source, load
 from beehive.environment import rfc3339
 from beehive.message import Lagged
@@ -37,6 +36,7 @@ from beehive.messages.tasks import FEATURES
 from modules.inventory.changes import label_patch
 from modules.inventory.config import Config, with_offline_after
 from modules.inventory.module import InventoryKeeper
+from modules.rules.attention import hosts
 from tests.support.fakes.jobs import a_node
 from tests.support.fakes.peers import alone
 from tests.support.samples.attention import with_readiness

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.last_change import LAST_CHANGE
-from beehive.api.noderollout import UID_LABEL
+from beehive.api.nodes.last_change import LAST_CHANGE
+from beehive.api.objects.noderollout import UID_LABEL
 from beehive.messages.kubernetes import JobEnded
 from modules.taskmanager.cloud.features.cordon.rules import _record
 from tests.support.fakes.jobs import an_entry

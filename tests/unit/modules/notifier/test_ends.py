@@ -5,16 +5,16 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.agents import decode_strays
-from beehive.api.attention import find_problems
-from beehive.api.meta import Condition
-from beehive.api.node import HISTORY
-from beehive.api.noderollout import UID_LABEL, Failure
-from beehive.api.nodeupgradejob import JobStatus
-from beehive.api.waits import line_of, wait_of
+from beehive.api.nodes.node import HISTORY
+from beehive.api.nodes.stray_agents import decode_strays
+from beehive.api.objects.meta import Condition
+from beehive.api.objects.noderollout import UID_LABEL, Failure
+from beehive.api.objects.nodeupgradejob import JobStatus
+from beehive.api.objects.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from modules.notifier.notices import about_problems
 from modules.notifier.record import Receiver
+from modules.rules.attention import find_problems
 from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
 from tests.support.notifier.harness import FAILURE, MINUTE, NotifierHarness, in_virtual_time
 from tests.support.samples.attention import (

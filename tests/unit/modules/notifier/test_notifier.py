@@ -4,14 +4,14 @@ import asyncio
 
 import pytest
 
-from beehive.api.attention import Objects
-from beehive.api.etcd import Concern, ConcernCode, EtcdState
-from beehive.api.noderollout import Failure, Revision
+from beehive.api.objects.etcd import Concern, ConcernCode, EtcdState
+from beehive.api.objects.noderollout import Failure, Revision
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive_cli.console.rollout import actions
 from modules.notifier.metrics import FAILING
 from modules.notifier.notices import about_news, as_text
+from modules.rules.attention import Objects
 from tests.support.fakes.jobs import START
 from tests.support.notifier.harness import DAY, FAILURE, MINUTE, NotifierHarness, in_virtual_time
 from tests.support.rollouts.simulation import RolloutSimulation

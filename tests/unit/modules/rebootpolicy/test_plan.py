@@ -4,25 +4,25 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy as api
-from beehive.api.attention import Objects, find_problems
-from beehive.api.attention.policies import share_nodes
-from beehive.api.copies import ORIGINAL_UID
-from beehive.api.installation import Installation
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded, parsed
-from beehive.api.last_change import LAST_CHANGE, LastChange
-from beehive.api.meta import Condition, ObjectMeta
-from beehive.api.node import NodeCondition
-from beehive.api.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
-from beehive.api.nodeupgradejob import JobStatus
-from beehive.api.rollout_records import INSTALLATION
-from beehive.api.waits import line_of, wait_of
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded, parsed
+from beehive.api.nodes.last_change import LAST_CHANGE, LastChange
+from beehive.api.nodes.node import NodeCondition
+from beehive.api.nodes.rollout_records import INSTALLATION
+from beehive.api.objects import noderebootpolicy as api
+from beehive.api.objects.meta import Condition, ObjectMeta
+from beehive.api.objects.noderollout import OWNER_SELECTOR, RolloutStatus, StageStatus
+from beehive.api.objects.nodeupgradejob import JobStatus
+from beehive.api.objects.restored import ORIGINAL_UID
+from beehive.api.objects.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.console.job import actions, explain
 from beehive_cli.console.reboot_policy import resume_patch
 from modules.rebootpolicy.plan import decide
 from modules.rebootpolicy.records import Observed
+from modules.rules.attention import Objects, find_problems
+from modules.rules.attention.policies import share_nodes
 from modules.taskmanager.cloud.rules.jobs import is_retried
 from tests.support.fakes.jobs import START, a_node, an_entry
 from tests.support.samples.certificates import certificate

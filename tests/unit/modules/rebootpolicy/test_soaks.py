@@ -3,14 +3,20 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
-from beehive.api.meta import ObjectMeta
-from beehive.api.noderebootpolicy import HostRecord, HostSoak, NodeRebootPolicy, RebootPolicySpec, RebootPolicyStatus
-from beehive.api.nodeupgradejob import LabelSelector
-from beehive.api.readiness import Marks, mark_nodes
+from beehive.api.nodes.inventory import Health, Inventory, TargetInfo, encoded
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderebootpolicy import (
+    HostRecord,
+    HostSoak,
+    NodeRebootPolicy,
+    RebootPolicySpec,
+    RebootPolicyStatus,
+)
+from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.environment import rfc3339
 from modules.rebootpolicy.records import Observed, observe_rebooted
 from modules.rebootpolicy.soaks import Others, judge
+from modules.rules.soak.readiness import Marks, mark_nodes
 from tests.support.fakes.jobs import START, a_job, a_node
 from tests.support.year.kernels import EFFECTS, measure, run_case
 

@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from beehive.api.node import NodeCondition
+from beehive.api.nodes.node import NodeCondition
 from beehive.environment import rfc3339
 from tests.support.year.host import DAY, HOUR
 from tests.support.year.scripted import SOAK, ScriptedFleet, ScriptedPolicy

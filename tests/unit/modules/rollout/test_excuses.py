@@ -4,7 +4,7 @@ from asyncio import gather, sleep
 
 import pytest
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from beehive_cli.console.rollout import actions, render
 from tests.support.year import pasts
 from tests.support.year.generated import OLD

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.meta import condition
-from beehive.api.nodeupgradejob import Window
-from beehive.api.version_range import is_in_range, parse_range, version_of_tag
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import Window
+from beehive.api.values.version_range import is_in_range, parse_range, version_of_tag
 from beehive.errors import RejectedError, UnavailableError
 from beehive_cli.console.rollout import actions
 from beehive_cli.console.rollout.releases import describe_releases

@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Window
-from beehive.api.rollout_records import INSTALLATION
+from beehive.api.nodes.rollout_records import INSTALLATION
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Window
 from beehive.errors import RejectedError
 from beehive_cli.console.job import actions as job_actions
 from beehive_cli.console.job import explain

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from beehive_cli.console.job import explain
 from beehive_cli.console.job import rollback as job_rollback
 from beehive_cli.console.rollout import actions

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import encoded
+from beehive.api.nodes.inventory import encoded
 from beehive.config import Duration
 from beehive.errors import UnavailableError
 from beehive.messages.fleet import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api import noderollout as api
+from beehive.api.objects import noderollout as api
 from beehive.errors import RejectedError
 from beehive_cli.console.rollout import actions, render
 from modules.rollout.plan.model import CheckResult

@@ -8,9 +8,9 @@ from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from beehive.api import noderollout as api
-from beehive.api.node import version_of
-from beehive.api.tolerance import tolerance
+from beehive.api.nodes.node import version_of
+from beehive.api.objects import noderollout as api
+from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
 from beehive_cli.console.rollout import actions, plan
 from modules.rollout.plan.jobs import ratio

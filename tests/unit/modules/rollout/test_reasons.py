@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import pytest
 
-from beehive.api import noderollout as api
-from beehive.api.nodeupgradejob import IN_PROGRESS
-from beehive.api.reasons import ReasonCode
-from beehive.api.rollout_reasons import RolloutReason
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive_cli.console.rollout import actions
 from modules.rollout.plan import classify, model
 from modules.rollout.plan.claims import claims

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from beehive.api.noderollout import Follow
+from beehive.api.objects.noderollout import Follow
 from modules.rollout.plan.model import ImageLookup, LookupResult
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import REST

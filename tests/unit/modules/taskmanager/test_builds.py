@@ -4,7 +4,7 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, UPGRADE, Build, ImageDigests
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, UPGRADE, Build, ImageDigests
 from beehive.messages.tasks import ReportAck
 from beehive_cli.console.rollout import actions
 from modules.taskmanager.cloud.rules.commands import start_task

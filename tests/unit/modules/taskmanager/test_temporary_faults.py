@@ -4,8 +4,8 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from beehive.api.noderollout import ROLLOUT_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.objects.noderollout import ROLLOUT_LABEL, UID_LABEL
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.cloud.plan.reports import merge
 from modules.taskmanager.edge.reports import final

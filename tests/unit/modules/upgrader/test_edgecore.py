@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from beehive.api.remarks.text import find_warnings, read_remarks
+from beehive.api.objects.remarks.text import find_warnings, read_remarks
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt import verify
 from modules.upgrader.attempt.kind import Outcome

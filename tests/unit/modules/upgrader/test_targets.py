@@ -7,7 +7,7 @@ from contextlib import closing
 import msgspec
 import pytest
 
-from beehive.api.inventory import TargetInfo
+from beehive.api.nodes.inventory import TargetInfo
 from beehive.config import Duration
 from beehive.messages.host import GetHostState, HostDescribed
 from beehive.messages.uplink import CloudReached

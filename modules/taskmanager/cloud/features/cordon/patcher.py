@@ -9,11 +9,11 @@ from itertools import islice, takewhile
 import anyio
 import msgspec
 
-from beehive.api.inventory import history_key, running_version
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
-from beehive.api.waits import WaitCode
-from beehive.api.work import work_of
+from beehive.api.nodes.inventory import history_key, running_version
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import SUCCESSFUL, NodeEntry
+from beehive.api.objects.waits import WaitCode
 from beehive.backoff import doubling
 from beehive.error_boundary import ErrorBoundary
 from beehive.messages.kubernetes import Conflict, NotFound, Patched, PatchNode, Rejected, Unreachable, WriteResult

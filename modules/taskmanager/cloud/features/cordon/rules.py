@@ -15,15 +15,24 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.installation import FAILED, SUCCEEDED, Installation
-from beehive.api.inventory import history_key, running_version
-from beehive.api.kinds import kind_of
-from beehive.api.last_change import LAST_CHANGE, has_touched, last_change_of, may_have_harmed
-from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, has_cordon, readiness_stamp, with_history
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.outages import OUTAGES, after_entry, encode_outages, outages_on
-from beehive.api.rollout_records import installation_key, installation_of, installation_on
-from beehive.api.version import same
+from beehive.api.nodes.installed_release import FAILED, SUCCEEDED, Installation
+from beehive.api.nodes.inventory import history_key, running_version
+from beehive.api.nodes.last_change import LAST_CHANGE, has_touched, last_change_of, may_have_harmed
+from beehive.api.nodes.node import (
+    CORDON,
+    KEEP_CORDONED,
+    READY_PODS,
+    Cordon,
+    Node,
+    has_cordon,
+    readiness_stamp,
+    with_history,
+)
+from beehive.api.nodes.outages import OUTAGES, after_entry, encode_outages, outages_on
+from beehive.api.nodes.rollout_records import installation_key, installation_of, installation_on
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.values.version import same
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import PatchOperation
 from modules.taskmanager.cloud.rules.entries import deadline, is_at_work

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from beehive.api.kubeadm import drain_of
-from beehive.api.nodeupgradejob import FAILURE, Drain, NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.objects.nodeupgradejob import FAILURE, Drain, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Unreachable
+from modules.rules.kubeadm import drain_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
 from modules.taskmanager.cloud.features.drain.rules import (

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from beehive.api.kubeadm import drain_of
-from beehive.api.node import Node
-from beehive.api.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
-from beehive.api.selection import selected
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
 from beehive.environment import parse_time
 from beehive.messages.drain import NodePod
+from modules.rules.kubeadm import drain_of
+from modules.rules.selection import selected
 from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.result import OK, Failed, Result
 

@@ -1,4 +1,4 @@
-"""The I/O around etcd's turn. It reports events to `beehive.api.turn.step`, and does what that returns."""
+"""The I/O around etcd's turn. It reports events to `modules.rules.etcd_turn.step`, and does what that returns."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -6,13 +6,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api import turn
-from beehive.api.kinds import disrupts, kind_of
-from beehive.api.last_change import LAST_CHANGE
-from beehive.api.node import is_etcd, is_ready
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.rollout_records import INSTALLATION, TARGET_INSTALLATION
-from beehive.api.turn import Attempt
+from beehive.api.nodes.last_change import LAST_CHANGE
+from beehive.api.nodes.node import is_etcd, is_ready
+from beehive.api.nodes.rollout_records import INSTALLATION, TARGET_INSTALLATION
+from beehive.api.objects.kinds import disrupts, kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import SwapTurn, Unreachable
@@ -25,6 +23,8 @@ from beehive.messages.tasks import (
     TaskReport,
     TaskSpec,
 )
+from modules.rules import etcd_turn
+from modules.rules.etcd_turn import Attempt
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature
 from modules.taskmanager.cloud.features.etcd import rules
@@ -58,7 +58,7 @@ class QuorumTracker(Feature):
     asks = (SwapTurn,)
 
     def set_up(self) -> None:
-        self._state = turn.TurnState()
+        self._state = etcd_turn.TurnState()
         is_expected = self._term.endpoint.has_publisher(QuorumEvaluated)
         why = "there is no verdict yet" if is_expected else "this process runs without the module etcdmanager"
         self._verdict = QuorumEvaluated(critical_nodes=(), known=False, nodes=None, reason=why)
@@ -73,9 +73,9 @@ class QuorumTracker(Feature):
         self._holder_annotations: set[tuple[str, str]] = set()
         """The UID of the holder's Node with each of its annotations that record a job's end."""
 
-    def _step(self, event: turn.Event) -> tuple[turn.Action, ...]:
+    def _step(self, event: etcd_turn.Event) -> tuple[etcd_turn.Action, ...]:
         former_holder = self._state.holder
-        self._state, actions = turn.step(self._state, event)
+        self._state, actions = etcd_turn.step(self._state, event)
         if self._state.holder != former_holder or self._state.holder in self._state.assigned:
             self._ask_at = None
             self._holder_annotations = set()
@@ -89,11 +89,13 @@ class QuorumTracker(Feature):
             self._has_servers = any(map(is_etcd, self._cache.nodes.values()))
         self._has_servers |= bool(observed.assigned or self._verdict.nodes or self._cache.index.servers)
         for action in self._step(observed):
-            if isinstance(action, turn.StartAgain):
+            if isinstance(action, etcd_turn.StartAgain):
                 self._term.dispatcher.forget(action.attempt.node)
 
         stuck = (
-            attempt for attempt in observed.assigned if turn.lacks_turn(self._state, attempt, self._server(attempt))
+            attempt
+            for attempt in observed.assigned
+            if etcd_turn.lacks_turn(self._state, attempt, self._server(attempt))
         )
         return replace(
             rules.facts_of(self._state, self._verdict, observed.now),
@@ -102,7 +104,7 @@ class QuorumTracker(Feature):
             without_turn=frozenset(attempt.node for attempt in stuck),
         )
 
-    def _observe_jobs(self) -> turn.JobsObserved:
+    def _observe_jobs(self) -> etcd_turn.JobsObserved:
         assigned = []
         started = []
         for state in self._cache.unsettled.values():
@@ -115,7 +117,7 @@ class QuorumTracker(Feature):
                     assigned.append(attempt)
                     if entry.action_flow or self._term.dispatcher.has_started(node, state.uid, entry.attempt):
                         started.append(attempt)
-        return turn.JobsObserved(
+        return etcd_turn.JobsObserved(
             now=self._term.environment.now(),
             probe=rules.probe_of(self._verdict),
             assigned=tuple(assigned),
@@ -149,10 +151,10 @@ class QuorumTracker(Feature):
         nodes = self._cache.nodes
         return rules.is_server(node, nodes, self._verdict) and disrupts(job.spec, nodes.get(node))
 
-    def _server(self, attempt: Attempt) -> turn.Server:
+    def _server(self, attempt: Attempt) -> etcd_turn.Server:
         state = self._cache.states.get(attempt.uid)
         if state is None:
-            return turn.Server(objection="its job was deleted")
+            return etcd_turn.Server(objection="its job was deleted")
         now = self._term.environment.now()
         return rules.server_of(attempt.node, state.job.spec, self._cache.nodes, self._verdict, now)
 
@@ -192,12 +194,12 @@ class QuorumTracker(Feature):
         can_ask = STOP_LEASE_FEATURE in self._cache.sessions[attempt.node].features
         server = self._server(attempt)
         actions = self._step(
-            turn.CommandDue(attempt=attempt, server=server, can_ask=can_ask, rollback_since=rollback_since)
+            etcd_turn.CommandDue(attempt=attempt, server=server, can_ask=can_ask, rollback_since=rollback_since)
         )
-        if turn.Send(must_ask=True) in actions:
+        if etcd_turn.Send(must_ask=True) in actions:
             lifetime = (self._verdict.valid_until or 0) - (self._verdict.observed_at or 0)
             return replace(spec, stop_lease_wait=max(_MIN_WAIT_SECONDS, lifetime))
-        return spec if turn.Send(must_ask=False) in actions else None
+        return spec if etcd_turn.Send(must_ask=False) in actions else None
 
     # ---- messages from hosts ----------------------------------------------------------------------------------------
 
@@ -230,11 +232,13 @@ class QuorumTracker(Feature):
         if self._has_servers:
             holder = self._state.holder
             node = self._cache.nodes.get(holder.node) if holder else None
-            ended = turn.PassEnded(now=self._term.environment.now(), is_holder_ready=node is None or is_ready(node))
+            ended = etcd_turn.PassEnded(
+                now=self._term.environment.now(), is_holder_ready=node is None or is_ready(node)
+            )
             for action in self._step(ended):
-                if isinstance(action, turn.AskHost):
+                if isinstance(action, etcd_turn.AskHost):
                     await self._ask_host(action.attempt)
-                elif isinstance(action, turn.Swap):
+                elif isinstance(action, etcd_turn.Swap):
                     self._swap(SwapTurn(old=action.old, new=action.new))
         for name, request in list(self._requests.items()):
             if self._timer.now > request.repeated_at + _FORGET_SECONDS:
@@ -248,12 +252,12 @@ class QuorumTracker(Feature):
         body = request.body
         attempt = Attempt(body.job, body.uid, node, body.attempt)
         response = StopLease(job=body.job, uid=body.uid, attempt=body.attempt, stop_id=body.stop_id or "")
-        event = turn.PermissionRequested(attempt=attempt, asked_at=request.asked_at, server=self._server(attempt))
+        event = etcd_turn.PermissionRequested(attempt=attempt, asked_at=request.asked_at, server=self._server(attempt))
         match self._step(event):
-            case [turn.Grant()]:
+            case [etcd_turn.Grant()]:
                 host_uptime = (body.uptime or 0.0) + self._timer.now - request.repeated_at
                 return replace(response, until=host_uptime + _PERMISSION_SECONDS)
-            case [turn.Refuse(reason)]:
+            case [etcd_turn.Refuse(reason)]:
                 return replace(response, refusal=reason)
         return None
 
@@ -282,6 +286,6 @@ class QuorumTracker(Feature):
         self._read_at = self._timer.now + _READ_SECONDS
         self._timer.soon()
         if isinstance(response, Unreachable):
-            self._step(turn.RecordUnreachable(codes.one_line(response.reason)))
+            self._step(etcd_turn.RecordUnreachable(codes.one_line(response.reason)))
         else:
-            self._step(turn.RecordRead(now=self._term.environment.now(), stored=response, wanted=request.new))
+            self._step(etcd_turn.RecordRead(now=self._term.environment.now(), stored=response, wanted=request.new))

@@ -1,7 +1,7 @@
 """The gates that protect etcd's quorum.
 
 A server, which is an etcd Node or a control plane, starts only if it can take the turn to go down
-(`beehive/api/turn.py`). An etcd Node also needs a verdict that allows it. That must come from a probe that began after
+(`modules/rules/etcd_turn.py`). An etcd Node also needs a verdict that allows it. That must come from a probe that began after
 the node became Pending and after the previous server had finished. An older one could count a member that has stopped
 since.
 
@@ -17,16 +17,16 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.etcd import END_TURN, Turn
-from beehive.api.kinds import kind_of
-from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
-from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.skew import API_SERVER_LABELS
-from beehive.api.turn import Attempt, HostReported, Probe, Report, Server, TurnState, may_pass, may_take
-from beehive.api.waits import WaitCode
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_etcd
+from beehive.api.objects.etcd import END_TURN, Turn
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.waits import WaitCode
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
+from modules.rules.etcd_turn import Attempt, HostReported, Probe, Report, Server, TurnState, may_pass, may_take
+from modules.rules.skew import API_SERVER_LABELS
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.version import version_objection
 from modules.taskmanager.cloud.rules.entries import moved, since

@@ -4,14 +4,14 @@ etcd's guides ask that every member runs 3.5.26 before 3.6, and 3.6.11 before 3.
 only warns, because real members of an earlier 3.6 pass that step. `spec.allowVersionSkew` turns both off.
 """
 
-from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import Node, version_of
-from beehive.api.nodeupgradejob import SKIPPED, NodeUpgradeJobSpec
-from beehive.api.skew import MinorStep, step_of
-from beehive.api.version import is_distribution, numbers
-from beehive.api.waits import WaitCode
-from beehive.api.work import work_of
+from beehive.api.nodes.node import Node, version_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import SKIPPED, NodeUpgradeJobSpec
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import is_distribution, numbers
 from beehive.messages.etcd import QuorumEvaluated
+from modules.rules.kubeadm import runs_kubeadm
+from modules.rules.skew import MinorStep, step_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import End, Wait
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec, RegistryAPI
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJobSpec, RegistryAPI
 from beehive.messages.images import Digests, LookUpDigests
 from beehive.messages.kubernetes import RecordEvent, Unreachable
 from modules.taskmanager.cloud.features.base import Feature

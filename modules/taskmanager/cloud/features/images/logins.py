@@ -4,8 +4,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.work import Pull, work_of
+from beehive.api.objects.kind_specs import Pull, work_of
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.kubernetes import Unreachable
 from beehive.messages.logins import Logins, ReadLogins
 from beehive.messages.tasks import StartTask

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import FAILURE, NodeEntry, NodeUpgradeJob, RegistryAPI
-from beehive.api.validate import problems
-from beehive.api.waits import WaitCode
+from beehive.api.objects.nodeupgradejob import FAILURE, NodeEntry, NodeUpgradeJob, RegistryAPI
+from beehive.api.objects.waits import WaitCode
+from beehive.api.validation.job_rules import problems
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.jobs import begins
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait

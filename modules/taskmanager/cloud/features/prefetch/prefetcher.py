@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
+from beehive.api.objects.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
 from beehive.messages.tasks import PREFETCH_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature

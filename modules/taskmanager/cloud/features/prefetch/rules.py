@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.noderollout import PREFETCH_LABEL
-from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.objects.noderollout import PREFETCH_LABEL
+from beehive.api.objects.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.tasks import PREFETCH_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait

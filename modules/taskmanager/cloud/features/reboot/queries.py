@@ -7,8 +7,8 @@ does not answer "no" is prepared and started, and its own check then decides.
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.work import Reboot, work_of
+from beehive.api.objects.kind_specs import Reboot, work_of
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep

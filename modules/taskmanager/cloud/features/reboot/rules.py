@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from beehive.api.inventory import inventory_of
-from beehive.api.noderebootpolicy import CLEARED, HALTED, was_rebooted
-from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
-from beehive.api.work import Reboot, work_of
+from beehive.api.nodes.inventory import inventory_of
+from beehive.api.objects.kind_specs import Reboot, work_of
+from beehive.api.objects.noderebootpolicy import CLEARED, HALTED, was_rebooted
+from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait

@@ -7,7 +7,7 @@ cordon. A toleration would cure that too, but a drain would then put the replica
 import math
 from collections.abc import Iterator, Mapping
 
-from beehive.api.waits import WaitCode
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.drain import ListReplicas, NodePods
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep, find_feature
 from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher

@@ -2,7 +2,7 @@
 
 from collections.abc import Container, Mapping, Sequence
 
-from beehive.api.node import Node
+from beehive.api.nodes.node import Node
 from beehive.messages.drain import NodePod
 
 

@@ -12,11 +12,14 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.inventory import target_of
-from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import Node, is_ready, version_of
-from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.skew import (
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import Node, is_ready, version_of
+from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import is_distribution
+from beehive.text import some
+from modules.rules.kubeadm import runs_kubeadm
+from modules.rules.skew import (
     Minor,
     MinorStep,
     describe_servers,
@@ -28,9 +31,6 @@ from beehive.api.skew import (
     server_versions,
     step_of,
 )
-from beehive.api.version import is_distribution
-from beehive.api.waits import WaitCode
-from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import OPEN
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait

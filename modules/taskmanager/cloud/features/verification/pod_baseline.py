@@ -6,8 +6,8 @@ The cordon patch stores the list on the Node, so that it survives a leader chang
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.messages.kubernetes import ListPods, Pods, Rejected
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
 from modules.taskmanager.cloud.features.verification.verifier import MAX_CONCURRENT_LOOKUPS, POLL_SECONDS

@@ -17,15 +17,22 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.inventory import target_of
-from beehive.api.kinds import disrupts, kind_of
-from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
-from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
-from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
-from beehive.api.version import same_tag
-from beehive.api.waits import WaitCode
-from beehive.api.work import work_of
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import disrupts, kind_of
+from beehive.api.objects.nodeupgradejob import (
+    DEFAULT_TIMEOUT,
+    FAILURE,
+    IN_PROGRESS,
+    SUCCESSFUL,
+    NodeEntry,
+    NodeUpgradeJob,
+)
+from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import same_tag
 from beehive.text import some
+from modules.rules.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, is_member
 from modules.taskmanager.cloud.features.verification import target_health

@@ -3,12 +3,12 @@
 A finding counts only in the answer to a request, because any other may be from before the change.
 """
 
-from beehive.api.health import NOT_CONNECTED, health_of
-from beehive.api.inventory import HOST_UP, Health
-from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.messages.health_requests import ANSWER_INTERVAL
+from beehive.api.nodes.inventory import HOST_UP, Health
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import WatchHealth
+from modules.rules.health import NOT_CONNECTED, health_of
+from modules.rules.health_requests import ANSWER_INTERVAL
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.model import PlanContext

@@ -14,14 +14,14 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from beehive.api.kinds import can_understand, verifies
-from beehive.api.node import Node, is_ready, ready_changed_at, version_of
-from beehive.api.nodeupgradejob import NodeEntry
-from beehive.api.work import work_of
+from beehive.api.nodes.node import Node, is_ready, ready_changed_at, version_of
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import can_understand, verifies
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.messages.fleet import SendToNode
-from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
+from modules.rules.health_requests import HealthRequests
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature, find_feature
 from modules.taskmanager.cloud.features.etcd.quorum import QuorumTracker

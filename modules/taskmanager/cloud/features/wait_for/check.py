@@ -6,8 +6,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Raw, Struct
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import ObjectSelection, WaitCondition
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import ObjectSelection, WaitCondition
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import Rejected, Unreachable
 from beehive.messages.workloads import Objects, QueryResult

@@ -6,7 +6,7 @@ evaluated for a limited number of them, and if none of those may start, the next
 
 from functools import partial
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.messages.workloads import ListObjects, RunQuery
 from modules.clients.expressions.evaluation import NodeVariable
 from modules.taskmanager.cloud.features.base import Feature

@@ -11,12 +11,12 @@ from collections.abc import Callable, Container, Sequence
 
 import msgspec
 
-from beehive.api.kinds import disrupts
-from beehive.api.last_change import last_change_on
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node
-from beehive.api.noderollout import OWNER_SELECTOR
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.last_change import last_change_on
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kinds import disrupts
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.noderollout import OWNER_SELECTOR
+from beehive.api.objects.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     SUCCESSFUL,
@@ -28,9 +28,9 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJobSpec,
     WaitCondition,
 )
-from beehive.api.proof import DAY
-from beehive.api.selection import matches
 from beehive.environment import parse_time, rfc3339
+from modules.rules.selection import matches
+from modules.rules.soak.running_time import DAY
 from modules.taskmanager.cloud.rules.entries import deadline, entries_of, is_at_work, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import OtherJobs, PlanContext

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.health import health_of
-from beehive.api.kinds import kind_of
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.waits import WaitCode
+from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
+from modules.rules.health import health_of
 from modules.taskmanager.cloud.features.wait_for.other_jobs import ENDED, find_other_jobs
 from modules.taskmanager.cloud.rules.entries import entries_of, since
 from modules.taskmanager.cloud.rules.jobs import rollout_of

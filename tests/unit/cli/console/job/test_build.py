@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.limits import SUBDOMAIN
+from beehive.api.values.limits import SUBDOMAIN
 from beehive.errors import RejectedError, UnavailableError
 from beehive_cli.console.job.build import from_text, job_of, manifest, selector, spec
 from beehive_cli.console.job.client import Jobs

@@ -15,7 +15,7 @@ import pytest
 import yaml
 from rich.console import Console
 
-from beehive.api.crd import crd
+from beehive.api.crd.upgrade_job_crd import crd
 from beehive.environment import rfc3339
 from beehive_cli.console.job.client import Jobs, StoredJob
 from beehive_cli.console.job.render import entry_row

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
-from beehive.api.meta import Condition
-from beehive.api.nodeupgradejob import NodeUpgradeJob, Rollback
+from beehive.api.objects.meta import Condition
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, Rollback
 from beehive.environment import rfc3339
 from beehive_cli.console.job.explain import budget, headline, ordinal, reasons, remaining, tolerates
 from beehive_cli.console.job.render import EMPTY, chosen, described, listing, others

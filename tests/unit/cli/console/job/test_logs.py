@@ -4,7 +4,7 @@ import json
 
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import Rollback
+from beehive.api.objects.nodeupgradejob import Rollback
 from beehive.environment import rfc3339
 from beehive_cli.console.job.logs import Event, Line, ObjectReference, foreign_writer_warning, lines
 from tests.support.console.jobs import job_with

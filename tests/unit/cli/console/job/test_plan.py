@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from beehive.api.node import ETCD_LABEL
-from beehive.api.nodeupgradejob import (
+from beehive.api.nodes.node import ETCD_LABEL
+from beehive.api.objects.nodeupgradejob import (
     DisruptionBudget,
     ImageDigests,
     LabelSelector,

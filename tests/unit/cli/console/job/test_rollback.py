@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from beehive.api.node import HISTORY
-from beehive.api.nodeupgradejob import ImageDigests, JobStatus, Verification
+from beehive.api.nodes.node import HISTORY
+from beehive.api.objects.nodeupgradejob import ImageDigests, JobStatus, Verification
 from beehive.errors import RejectedError
 from beehive_cli.console.job import build, rollback
 from tests.support.fakes.jobs import NEW, OLD, a_job, a_node, an_entry, nodes, with_status

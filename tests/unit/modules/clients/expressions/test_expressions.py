@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import Raw
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, WaitCondition
 from beehive.errors import UnavailableError
 from modules.clients.expressions import evaluation
 from modules.clients.expressions.evaluation import NodeVariable, Objection, evaluate

@@ -4,9 +4,9 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.node import Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodes.node import Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from modules.clients.kube.cache import Cache, Change, Changed, Gone
 from modules.clients.kube.kinds import same_job, same_node
 

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry
 from modules.clients.kube import kinds
 from modules.clients.kube.cache import Cache
 from modules.clients.kube.kinds import JOBS, NODES, header, secrets_in

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import ListNodes, NodeChanged

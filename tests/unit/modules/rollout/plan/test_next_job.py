@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import JobStatus
+from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
 from modules.rollout.plan.jobs import OwnedJob, next_job_at
 from modules.taskmanager.cloud.rules.summary import counted

@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.noderollout import RolloutStatus
+from beehive.api.objects.noderollout import RolloutStatus
 from beehive_cli.console.rollout import actions
 from modules.rollout.plan import observe
 from modules.rollout.plan.classify import Snapshot

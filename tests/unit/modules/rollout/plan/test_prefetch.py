@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.noderollout import PREFETCH_LABEL
+from beehive.api.objects.noderollout import PREFETCH_LABEL
 from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW
 from tests.support.rollouts.simulation import RolloutSimulation, job_size

@@ -4,10 +4,10 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from beehive.api import noderebootpolicy, noderollout
-from beehive.api.copies import ORIGINAL_UID
-from beehive.api.meta import condition
-from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
+from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
+from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent

@@ -7,8 +7,8 @@ from unittest.mock import ANY
 import msgspec
 import pytest
 
-from beehive.api.last_change import LAST_CHANGE, last_change_on
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED
+from beehive.api.nodes.last_change import LAST_CHANGE, last_change_on
+from beehive.api.nodes.node import CORDON, HISTORY, KEEP_CORDONED
 from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import JobChanged, NodeGone, PatchJob, PatchNode, Rejected

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from beehive.api.meta import condition
-from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.environment import Environment
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from beehive.messages.tasks import StartTask

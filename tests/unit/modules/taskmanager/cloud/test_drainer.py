@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.nodeupgradejob import Drain, Window
+from beehive.api.objects.nodeupgradejob import Drain, Window
 from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Rejected

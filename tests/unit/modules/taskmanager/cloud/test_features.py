@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.waits import WaitCode
+from beehive.api.objects.waits import WaitCode
 from beehive.message import Request
 from beehive.messages.kubernetes import Rejected, Unreachable
 from modules.taskmanager.cloud.features.base import PreparationStep, find_feature

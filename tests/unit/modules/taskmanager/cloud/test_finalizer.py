@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import FINALIZER
+from beehive.api.objects.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
 from beehive.messages.kubernetes import JobChanged, PatchJob, PatchNode, Rejected
 from tests.support.fakes.jobs import rolled_back, success

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus
+from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.environment import Environment
 from tests.support.fakes.jobs import success
 from tests.support.taskmanager.controller import ControllerHarness

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJob, PatchJobStatus, Rejected
 from beehive.messages.tasks import LeaseRequest

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.kinds import CONFIG_UPDATES, PULLS, REBOOTS, decode_spec, kind_of, nest_spec
-from beehive.api.node import ETCD_LABEL
-from beehive.api.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
-from beehive.api.size import MAX_OBJECT_SIZE, json_size
-from beehive.api.work import PULL, ConfigUpdate
+from beehive.api.nodes.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import ETCD_LABEL
+from beehive.api.objects.kind_specs import PULL, ConfigUpdate
+from beehive.api.objects.kinds import CONFIG_UPDATES, PULLS, REBOOTS, decode_spec, kind_of, nest_spec
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
+from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
 from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
 from modules.taskmanager.cloud.plan import plan

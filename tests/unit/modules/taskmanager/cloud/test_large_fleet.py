@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import DisruptionBudget
+from beehive.api.objects.nodeupgradejob import DisruptionBudget
 from beehive.environment import Environment
 from beehive.messages.kubernetes import NodeGone, PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.noderollout import PREFETCH_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import Prefetch, Rollback, Window
+from beehive.api.objects.noderollout import PREFETCH_LABEL, UID_LABEL
+from beehive.api.objects.nodeupgradejob import Prefetch, Rollback, Window
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import JobChanged
 from beehive.messages.tasks import FEATURES, PrefetchReport, PrefetchTask

@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.kinds import PULLS, decode_spec, nest_spec
+from beehive.api.objects.kinds import PULLS, decode_spec, nest_spec
 from beehive.messages.kubernetes import OtherJobChanged
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
 from beehive.messages.tasks import FEATURES, StartTask

@@ -5,7 +5,7 @@ import pkgutil
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import ImageDigests, RegistryAPI
+from beehive.api.objects.nodeupgradejob import ImageDigests, RegistryAPI
 from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJob, PatchJobStatus, Rejected
 from modules.taskmanager.cloud.plan import Planner

@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from beehive.api.etcd import Turn, decode_turn, encode_turn
-from beehive.api.inventory import AGENT_CONNECTED
-from beehive.api.node import CONTROL_PLANE_LABEL, EDGE_LABEL, ETCD_LABEL, NodeCondition
-from beehive.api.nodeupgradejob import Verification
+from beehive.api.nodes.inventory import AGENT_CONNECTED
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.api.objects.etcd import Turn, decode_turn, encode_turn
+from beehive.api.objects.nodeupgradejob import Verification
 from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import SwapTurn

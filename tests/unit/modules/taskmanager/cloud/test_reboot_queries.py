@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import INVENTORY, Inventory, encoded
-from beehive.api.kinds import REBOOTS, decode_spec
-from beehive.api.noderebootpolicy import CLEARED, HALTED
+from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
+from beehive.api.objects.kinds import REBOOTS, decode_spec
+from beehive.api.objects.noderebootpolicy import CLEARED, HALTED
 from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
 from beehive.messages.kubernetes import OtherJobChanged, Rejected

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.nodeupgradejob import FINALIZER
+from beehive.api.objects.nodeupgradejob import FINALIZER
 from beehive.environment import Environment
 from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import Conflict, PatchJob, PatchJobStatus, PatchNode, Rejected

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
 from tests.support.fakes.jobs import a_report, phases, rolled_back, success
 from tests.support.taskmanager.controller import ControllerHarness

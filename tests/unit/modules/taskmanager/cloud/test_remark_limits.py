@@ -5,10 +5,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.remarks.codes import Remark, RemarkCode
-from beehive.api.remarks.status import as_bits, remarks_of, warnings_of
-from beehive.api.remarks.text import MAX_MESSAGE, find_warnings, read_remarks, write_message
-from beehive.api.size import MAX_OBJECT_SIZE, json_size
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.status import as_bits, remarks_of, warnings_of
+from beehive.api.objects.remarks.text import MAX_MESSAGE, find_warnings, read_remarks, write_message
+from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
 from beehive_cli.console.view import host_warnings
 from modules.taskmanager.cloud.plan.reports import merge
 from modules.taskmanager.cloud.plan.size import fitted, size

@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive_cli.console.job import logs, render, watch
 from beehive_cli.console.view import message_of
 from tests.support.fakes.jobs import OLD, START, a_job, a_node, result, success

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
     Conflict,

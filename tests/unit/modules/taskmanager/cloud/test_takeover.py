@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJobSpec
 from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchNode
 from tests.support.fakes.jobs import phases, success

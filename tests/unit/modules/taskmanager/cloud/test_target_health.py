@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import INVENTORY, Health
-from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Verification
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.nodes.inventory import INVENTORY, Health
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Verification
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.messages.fleet import InventoryReported
 from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
 from beehive_cli.console.job import render, watch

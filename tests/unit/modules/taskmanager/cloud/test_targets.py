@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
-from beehive.api.noderollout import RELEASE_ANNOTATION
-from beehive.api.nodeupgradejob import Drain, LabelSelector
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
+from beehive.api.objects.noderollout import RELEASE_ANNOTATION
+from beehive.api.objects.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE

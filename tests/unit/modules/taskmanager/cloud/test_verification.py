@@ -4,8 +4,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from beehive.api.node import READY_PODS
-from beehive.api.nodeupgradejob import Rollback, Verification
+from beehive.api.nodes.node import READY_PODS
+from beehive.api.objects.nodeupgradejob import Rollback, Verification
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     GetNodeLease,

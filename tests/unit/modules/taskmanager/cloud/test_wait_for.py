@@ -8,10 +8,16 @@ import pytest
 from msgspec import Raw
 from msgspec.structs import replace
 
-from beehive.api import validate
-from beehive.api.inventory import INVENTORY
-from beehive.api.noderollout import OWNER_SELECTOR
-from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, ObjectSelection, Rollback, WaitCondition
+from beehive.api.nodes.inventory import INVENTORY
+from beehive.api.objects.noderollout import OWNER_SELECTOR
+from beehive.api.objects.nodeupgradejob import (
+    LabelSelector,
+    NodeUpgradeJobSpec,
+    ObjectSelection,
+    Rollback,
+    WaitCondition,
+)
+from beehive.api.validation import job_rules
 from beehive.messages.kubernetes import Rejected, Unreachable
 from beehive.messages.workloads import ListObjects, Objects, QueryResult, RunQuery
 from modules.clients.expressions.evaluation import Objection
@@ -149,7 +155,7 @@ def test_storage_never_loses_two_nodes_and_all_jobs_end(seed):
     ],
 )
 def test_invalid_entries(conditions, problem):
-    (message,) = validate.problems(NodeUpgradeJobSpec(version="v1.0.0", node_names=("a",), wait_for=conditions))
+    (message,) = job_rules.problems(NodeUpgradeJobSpec(version="v1.0.0", node_names=("a",), wait_for=conditions))
     assert message.startswith("spec.waitFor")
     assert problem in message
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Window
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, Window
 from beehive.environment import rfc3339
 from tests.support.fakes.jobs import NEW, OLD, phases
 from tests.support.fakes.simulation import JobSimulation

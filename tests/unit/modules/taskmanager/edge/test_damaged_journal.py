@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.remarks.codes import RemarkCode
-from beehive.api.remarks.status import has_remark
+from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.status import has_remark
 from beehive.messages.host import AttemptResult, LastResultFound
 from beehive.messages.tasks import TaskSpec
 from modules.edgehub.outbox import Outbox

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepProgress, StopStep
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck

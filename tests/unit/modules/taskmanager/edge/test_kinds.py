@@ -1,7 +1,7 @@
 """The order of the actions of a pull and of a configuration update, and what follows a restart."""
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ImageResult
-from beehive.api.work import PULL, ConfigUpdate, Pull, Reboot
+from beehive.api.objects.kind_specs import PULL, ConfigUpdate, Pull, Reboot
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ImageResult
 from beehive.messages.host import AttemptResult, ObservedState, StepProgress, StopStep
 from beehive.messages.tasks import CancelTask, RollBackTask
 from modules.taskmanager.edge.recovery import resume

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, UPGRADE
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, UPGRADE
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError

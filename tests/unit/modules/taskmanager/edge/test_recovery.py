@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.messages.host import AttemptResult, ObservedState, RunStep, StopStep, WatchStep
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.state import Decision, Record

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Struct
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.messages.host import AttemptResult, ObservedState, RunStep, StepDone, WatchStep
 from beehive.messages.tasks import LeaseRequest, TaskReport
 from beehive.messages.uplink import SendToCloud

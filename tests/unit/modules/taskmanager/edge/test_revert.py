@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.messages.host import AttemptResult, ObservedState, RunStep, WatchStep
 from beehive.messages.tasks import RollBackTask
 from modules.taskmanager.edge.recovery import resume

@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
 from beehive.message import Message
 from beehive.messages.host import ConfirmationGiven, StopStep
 from beehive.messages.tasks import TaskReport

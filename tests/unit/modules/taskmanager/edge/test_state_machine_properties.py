@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE
+from beehive.api.objects.nodeupgradejob import ROLL_BACK, UPGRADE
 from beehive.messages.host import RunStep, StopStep
 from beehive.messages.tasks import StartTask, TaskReport
 from beehive.messages.uplink import SendToCloud

@@ -7,13 +7,13 @@ import anyio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.health import without_answers
-from beehive.api.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.config import Duration, InvalidDropIn, Source, with_ambiguous
 from beehive.environment import Environment
 from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import WatchHealth
 from beehive.messages.uplink import CloudReached
+from modules.rules.health import without_answers
 from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Probe, Probing

@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
-from beehive.api.inventory import Counts
-from beehive.api.proof import DAY, HOUR, describe_excess, find_excess
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.nodes.inventory import Counts
+from modules.rules.soak.running_time import DAY, HOUR, describe_excess, find_excess
 from tests.support.year.machine import Machine
 
 

@@ -1,8 +1,8 @@
 """The ordinary cases that need a special rule beside the one for what is usual (docs/design/rollouts.md)."""
 
-from beehive.api import blame, proof
-from beehive.api.inventory import Counts
-from beehive.api.proof import DAY, HOUR
+from beehive.api.nodes.inventory import Counts
+from modules.rules.soak import failure_history, running_time
+from modules.rules.soak.running_time import DAY, HOUR
 from modules.upgrader.agent.target_counts import TargetCounts
 
 NO_HARM = ("", False)
@@ -45,7 +45,7 @@ def test_two_crashes_on_a_first_morning_predict_no_crash_in_the_next_hour():
 
     live(counts, 1, HOUR, crashes=1)
 
-    assert not blame.is_predicted(counts.report())
+    assert not failure_history.is_predicted(counts.report())
 
 
 def test_restarts_on_four_days_are_neither_a_series_nor_harm():
@@ -96,4 +96,4 @@ def test_power_cut_in_the_ten_minutes_of_a_set_up_does_not_excuse_four_in_a_soak
 
     live(counts, 4, 840, unclean_boots=1)
 
-    assert proof.find_excess(counts.report(), HOUR) == {"unclean_boots": 2}
+    assert running_time.find_excess(counts.report(), HOUR) == {"unclean_boots": 2}

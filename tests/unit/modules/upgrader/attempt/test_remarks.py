@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from beehive.api.remarks.codes import Remark, RemarkCode
+from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.messages.wire.http_reports import upgrade_result
 from beehive_cli.console.job import render, watch
 from modules.upgrader.agent import status

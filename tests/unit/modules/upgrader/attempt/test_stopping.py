@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.remarks.text import find_warnings
+from beehive.api.objects.remarks.text import find_warnings
 from modules.clients.linux import procfs
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.remarks import ON_PROCESSES

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
+from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult

@@ -10,7 +10,7 @@ import anyio
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
+from beehive.api.nodes.installed_release import Installation
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images import architecture_of, host_architecture
 from modules.clients.oci.registry import RegistryUnavailableError

@@ -5,7 +5,7 @@ import uuid
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
+from beehive.api.nodes.installed_release import Installation
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.kind import PREFETCH

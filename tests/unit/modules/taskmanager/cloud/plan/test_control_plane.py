@@ -3,14 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.host_warnings import host_warnings
-from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.kubeadm import drain_of
-from beehive.api.node import CONTROL_PLANE_LABEL, NodeCondition
-from beehive.api.nodeupgradejob import Drain, Rollback, Verification
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, NodeCondition
+from beehive.api.objects.nodeupgradejob import Drain, Rollback, Verification
 from beehive.messages.tasks import FEATURES
 from beehive_cli.console.job import rollback
 from beehive_cli.console.job.plan import lines, preview
+from modules.rules.kubeadm import drain_of
+from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.plan import plan
 from modules.taskmanager.cloud.rules.result import OK, Failed

@@ -5,9 +5,9 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import DisruptionBudget, Verification, Window
-from beehive.api.windows import window_state
+from beehive.api.objects.nodeupgradejob import DisruptionBudget, Verification, Window
 from beehive.environment import rfc3339
+from modules.rules.windows import window_state
 from tests.support.fakes.jobs import START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.planning import planned, settled, written
 

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from beehive.api.etcd import Turn
-from beehive.api.node import EDGE_LABEL, ETCD_LABEL
+from beehive.api.nodes.node import EDGE_LABEL, ETCD_LABEL
+from beehive.api.objects.etcd import Turn
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.rules.model import PreparationProgress
 from tests.support.fakes.jobs import START, a_job, nodes, phases, success

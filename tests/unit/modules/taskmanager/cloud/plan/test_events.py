@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus, Rollback
+from beehive.api.objects.nodeupgradejob import JobStatus, Rollback
 from modules.taskmanager.cloud.plan.events import events, log_lines
 from tests.support.fakes.jobs import NEW, a_job, an_entry, nodes, with_status
 

@@ -1,6 +1,6 @@
 """A gate that is added to `GATES` can delay or end a node without any other change to the planner."""
 
-from beehive.api.waits import WaitCode
+from beehive.api.objects.waits import WaitCode
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.rules.model import ALLOW, End, Wait
 from tests.support.fakes.jobs import START, a_job, nodes, phases

@@ -4,10 +4,16 @@ from typing import Any
 
 import pytest
 
-from beehive.api.meta import condition
-from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI, SelectorRequirement
-from beehive.api.selection import matches
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import (
+    ImageDigests,
+    LabelSelector,
+    NodeUpgradeJob,
+    RegistryAPI,
+    SelectorRequirement,
+)
 from beehive.environment import rfc3339
+from modules.rules.selection import matches
 from modules.taskmanager.cloud.features.images.rules import registry_to_query
 from modules.taskmanager.cloud.rules.commands import start_task
 from modules.taskmanager.cloud.rules.result import Failed, Ok

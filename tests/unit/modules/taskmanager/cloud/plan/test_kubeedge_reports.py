@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from tests.support.fakes.jobs import START, a_job, a_report, nodes, phases, result, rolled_back
 from tests.support.taskmanager.planning import begun, entry_changed, settled
 

@@ -1,7 +1,7 @@
 """The logs of failed nodes are redacted, bounded per node and per job, and kept only for the attempt that failed."""
 
-from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES, MAX_LOGS
-from beehive.api.size import MAX_OBJECT_SIZE, json_size
+from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
+from beehive.api.values.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES, MAX_LOGS
 from beehive_cli.console.job.logs import lines, missing_log_note
 from modules.upgrader.redaction import log_excerpt
 from tests.support.fakes.jobs import a_job, nodes, rolled_back, with_spec

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from beehive.api.node import CORDON
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.nodes.node import CORDON
+from beehive.api.objects.nodeupgradejob import ActionResult
 from modules.taskmanager.cloud.plan.reports import flow_of
 from modules.taskmanager.cloud.rules.ownership import cordon_of
 from tests.support.fakes.jobs import a_job, a_node

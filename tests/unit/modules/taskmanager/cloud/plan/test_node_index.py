@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.node import CONTROL_PLANE_LABEL, is_ready
+from beehive.api.nodes.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, is_ready
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from tests.support.fakes.jobs import a_node
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from beehive.api.meta import condition
-from beehive.api.node import HOLD
-from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
+from beehive.api.nodes.node import HOLD
+from beehive.api.objects.meta import condition
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from modules.taskmanager.cloud.rules.model import PreparationProgress

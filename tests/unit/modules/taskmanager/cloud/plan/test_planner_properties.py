@@ -15,9 +15,17 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from beehive.api.node import ETCD_LABEL, Node, is_ready
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, UNKNOWN, JobStatus, NodeUpgradeJob
-from beehive.api.tolerance import tolerance
+from beehive.api.nodes.node import ETCD_LABEL, Node, is_ready
+from beehive.api.objects.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    UNKNOWN,
+    JobStatus,
+    NodeUpgradeJob,
+)
+from beehive.api.values.tolerance import tolerance
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, RegistryAPI
+from beehive.api.objects.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, RegistryAPI
 from modules.taskmanager.cloud.plan.events import events, log_lines
 from modules.taskmanager.cloud.rules.commands import lease, start_task
 from modules.taskmanager.cloud.rules.rate_limit import Bucket

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from beehive.api.nodeupgradejob import NodeEntry, Verification
+from beehive.api.objects.nodeupgradejob import NodeEntry, Verification
 from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
 from beehive.messages.wire import from_edge

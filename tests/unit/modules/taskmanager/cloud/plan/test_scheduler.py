@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from beehive.api.node import Node, NodeCondition, NodeStatus
-from beehive.api.nodeupgradejob import NodeEntry
-from beehive.api.waits import WaitCode, wait_of
+from beehive.api.nodes.node import Node, NodeCondition, NodeStatus
+from beehive.api.objects.nodeupgradejob import NodeEntry
+from beehive.api.objects.waits import WaitCode, wait_of
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
 from modules.taskmanager.cloud.rules import summary

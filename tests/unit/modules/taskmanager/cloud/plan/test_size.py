@@ -6,9 +6,9 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.api.size import MAX_OBJECT_SIZE, base_size
+from beehive.api.objects.meta import ObjectMeta
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.validation.size import MAX_OBJECT_SIZE, base_size
 from beehive.messages.tasks import FEATURES, TaskReport
 from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size

@@ -6,8 +6,8 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from beehive.api.meta import Condition
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry
+from beehive.api.objects.meta import Condition
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry
 from beehive.messages.kubernetes import PatchOperation
 from beehive_cli.demo.apiserver.patch_json import apply
 from modules.taskmanager.cloud.plan.status_patch import status_patch

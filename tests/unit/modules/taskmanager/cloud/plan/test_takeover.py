@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
 from tests.support.fakes.jobs import START, a_job, fleet, nodes, phases, success, with_spec, with_status
 from tests.support.taskmanager.planning import planned, settled, written

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.installation import Installation
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.nodes.installed_release import Installation
+from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
 from beehive.errors import UnavailableError
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.cloud.rules import builds

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from beehive.api.work import Reboot
+from beehive.api.objects.kind_specs import Reboot
 from beehive.environment import rfc3339
 from modules.upgrader.host.execution.external import Finished
 from modules.upgrader.host.kubernetes import certificates

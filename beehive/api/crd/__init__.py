@@ -1,0 +1,1 @@
+"""The CustomResourceDefinitions, which are generated from the objects. `configs/crd/` holds the output."""

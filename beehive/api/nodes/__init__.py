@@ -1,0 +1,1 @@
+"""The Node, and the records about its host that Beehive keeps on it."""

@@ -1,0 +1,171 @@
+"""Derive an `Installation` from a rollout's job, and read the ones that a Node holds."""
+
+from functools import lru_cache
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.nodes.installed_release import DECLINED, FAILED, SUCCEEDED, Installation
+from beehive.api.nodes.inventory import history_key
+from beehive.api.nodes.node import HISTORY, Node
+from beehive.api.objects import noderollout as api
+from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects.noderollout import OWNER_SELECTOR
+from beehive.api.objects.nodeupgradejob import KIND, Build, LabelSelector, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.reasons import ReasonCode
+from beehive.api.values.limits import MAX_LABEL_LENGTH, MAX_VERSION_LENGTH
+from beehive.api.values.version import canonical
+from beehive.text import shortened
+
+INSTALLATION = "beehive/installation"
+"""The Node annotation with the default target's `Installation` as JSON."""
+TARGET_INSTALLATION = "installation.beehive/"
+"""The prefix of that annotation for the other targets. The name follows it."""
+_MAX_TEXT_LENGTH = 2048
+_MAX_REASON_LENGTH = 160
+_MAX_NUMBER = 10**6
+_BY_PHASE = {job_api.SUCCESSFUL: SUCCEEDED, job_api.FAILURE: FAILED, job_api.UNKNOWN: FAILED}
+_BY_SKIP_CODE: dict[str, str] = {
+    ReasonCode.ALREADY_AT_VERSION: SUCCEEDED,
+    ReasonCode.REJECTED: DECLINED,
+    ReasonCode.NEWER: DECLINED,
+    ReasonCode.NO_SUCH_TARGET: DECLINED,
+    ReasonCode.TEMPORARY_FAILURE: DECLINED,
+}
+
+
+class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What a rollout tells the task manager about one of its jobs, in the job's `RELEASE_ANNOTATION`."""
+
+    id: str = ""
+    version: str = ""
+    template: str = ""
+    """The rollout's `revisionHash` when it created the job."""
+    previous: dict[str, tuple[str, ...]] = {}
+    """By version, the nodes that an undo returns to it although they run another one."""
+    reinstall: tuple[str, ...] = ()
+    """The nodes that get the version although somebody has taken it off them."""
+    builds: tuple[Build, ...] = ()
+    """The builds to which earlier jobs have bound the revision."""
+    retries: dict[str, int] = {}
+    """By node, how many of its earlier attempts have met a temporary fault."""
+    has_offered_digests: bool = False
+    """As in `TaskSpec`."""
+    minimum: str = ""
+    """The entry of `via` that a node must have reached before it gets the job's version."""
+    is_promoted: bool = False
+    """As in `Installation`."""
+
+
+def release_of(job: NodeUpgradeJob) -> JobRelease:
+    """Return the job's annotation. It is empty for a job that no rollout created, or that Beehive 0.2.0 did."""
+    return _decoded_release((job.metadata.annotations or {}).get(api.RELEASE_ANNOTATION, "{}"))
+
+
+@lru_cache(maxsize=128)
+def _decoded_release(text: str) -> JobRelease:
+    try:
+        return msgspec.json.decode(text, type=JobRelease)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return JobRelease()
+
+
+def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
+    """Return the fields of the node's installation record that the job's labels, annotation and spec determine.
+
+    Return None if no rollout created the job.
+
+    Three versions are involved. `version` is always that of the rollout's release, also in a rollback job, whose own
+    spec names the version to return to. That one becomes `to_version`. `previous` is where an undo takes the node: the
+    version that the rollout has named for it in the annotation, or else `to_version`.
+    """
+    labels = job.metadata.labels or {}
+    numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
+    if job.kind != KIND or api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
+        return None
+    revision, attempt, sequence = map(int, numbers)
+    release = release_of(job)
+    # The CRD of a release up to 0.5.0 drops `rollbackKeepingData`, so that the job returns the node by a downgrade.
+    is_rollback = job.spec.is_rollback or labels.get(api.STAGE_LABEL) == api.ROLLBACK_STAGE
+    undo_version = next((version for version, names in release.previous.items() if node in names), "")
+    rollback_version = job.spec.version_for(node) if is_rollback else ""
+    return Installation(
+        rollout=labels.get(api.ROLLOUT_LABEL, ""),
+        uid=labels[api.UID_LABEL],
+        revision=revision,
+        attempt=attempt,
+        sequence=sequence,
+        created=job.metadata.creation_timestamp or "",
+        stage=labels.get(api.STAGE_LABEL, ""),
+        release=release.id,
+        version=canonical(release.version if is_rollback else job.spec.version),
+        rollback=is_rollback,
+        to_version=rollback_version,
+        previous=undo_version or rollback_version,
+        retries=release.retries.get(node, 0),
+        is_promoted=release.is_promoted and not is_rollback,
+    )
+
+
+def installation_of(job: NodeUpgradeJob, entry: NodeEntry) -> Installation | None:
+    """Return the record of a node that the job has started, or None if no rollout created the job."""
+    origin = origin_of(job, entry.node_name)
+    if origin is None:
+        return None
+    if entry.phase == job_api.SKIPPED:
+        result = _BY_SKIP_CODE.get(entry.reason_code, "")
+    else:
+        result = _BY_PHASE.get(entry.phase, "")
+    record = replace(origin, version=origin.version or entry.historic_version, from_version=entry.historic_version)
+    if result == SUCCEEDED:
+        return replace(record, result=result, runs=canonical(job.spec.version_for(entry.node_name)), ended=entry.since)
+    if not result:  # The attempt is still running, or was cancelled.
+        return record
+    # A node that has timed out may have changed since its last report, so its version is not known.
+    runs = "" if entry.phase == job_api.UNKNOWN else entry.current_version
+    return replace(record, result=result, reason=reason_of(entry), runs=runs, ended=entry.since)
+
+
+def reason_of(entry: NodeEntry) -> str:
+    """Return why an entry has ended, as a reason code and a short message."""
+    return shortened(": ".join(filter(None, (entry.reason_code, entry.reason))) or entry.phase, _MAX_REASON_LENGTH)
+
+
+def installation_key(node: Node, target: str | None) -> str:
+    """Return the annotation with the record of the target that a job with this `spec.target` upgrades."""
+    return INSTALLATION if history_key(node, target) == HISTORY else f"{TARGET_INSTALLATION}{target}"
+
+
+def installation_on(node: Node, key: str) -> Installation | None:
+    """Return the record in this annotation, or None if it is missing or damaged."""
+    text = (node.metadata.annotations or {}).get(key)
+    if not text or len(text) > _MAX_TEXT_LENGTH:
+        return None
+    try:
+        installation = _DECODER.decode(text)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return None
+    return installation if is_plausible(installation) else None
+
+
+def is_plausible(record: Installation) -> bool:
+    """Return whether an untrusted record's numbers and lengths are in range, and its names and versions printable."""
+    names = (record.rollout, record.uid, record.created, record.stage, record.release, record.result, record.ended)
+    versions = (record.version, record.from_version, record.to_version, record.previous, record.runs)
+    return (
+        all(0 <= number <= _MAX_NUMBER for number in (record.revision, record.attempt, record.sequence, record.retries))
+        and max(map(len, names)) <= MAX_LABEL_LENGTH
+        # The extra character is for the leading `v` that `canonical` may have added.
+        and max(map(len, versions)) <= MAX_VERSION_LENGTH + 1
+        and len(record.reason) <= _MAX_REASON_LENGTH
+        and "".join((*names, *versions)).isprintable()
+    )
+
+
+_DECODER = msgspec.json.Decoder(Installation)
+
+
+def selector_annotation(selector: LabelSelector, spec: NodeUpgradeJobSpec) -> dict[str, str]:
+    """Return the annotation by which a job with a gate or a pause knows all the nodes of its rollout or policy."""
+    return {OWNER_SELECTOR: msgspec.json.encode(selector).decode()} if spec.wait_for or spec.pause_seconds else {}

@@ -1,0 +1,102 @@
+"""What a job of another kind than NodeUpgradeJob does on a host.
+
+Each Struct holds the spec fields that only its kind has. The CRD is generated from it, and the host receives and
+journals it as `TaskSpec.work`. `beehive.api.objects.kinds` lists the fields that a kind shares with NodeUpgradeJob.
+"""
+
+from typing import TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import force_setattr
+
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.text import some
+
+PULL = "Pull"
+"""The action of an ImagePrePullJob that follows `Check`."""
+IF_NOT_PRESENT = "IfNotPresent"
+ALWAYS = "Always"
+
+
+class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Pull"):
+    """The images that a node's container runtime pulls."""
+
+    images: tuple[str, ...] = ()
+    """The images, named as in a Pod, at most 64. They are pulled in this order, and a failure does not stop the
+    others."""
+    image_secrets: str = ""
+    """The pull Secrets, each as NAMESPACE/NAME, separated by commas. Each must be of the type
+    kubernetes.io/dockerconfigjson, in a namespace that the chart lists, and labelled for this use."""
+    retry_times: int = 0
+    """How often the images that failed are tried again. Default 0."""
+    pull_policy: str = IF_NOT_PRESENT
+    """IfNotPresent, or Always to fetch a tag again that may have moved. An empty string is read as IfNotPresent.
+    Default IfNotPresent."""
+    pin: bool = False
+    """Whether the images are protected from the kubelet's garbage collection, where the runtime can do that. Default
+    false."""
+
+    def __post_init__(self) -> None:
+        if not self.pull_policy:
+            force_setattr(self, "pull_policy", IF_NOT_PRESENT)
+
+    def secrets(self) -> tuple[str, ...]:
+        """Return each of `image_secrets` once."""
+        return tuple(dict.fromkeys(filter(None, map(str.strip, self.image_secrets.split(",")))))
+
+    def summary(self) -> str:
+        return _first(self.images, "no images")
+
+
+class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="ConfigUpdate"):
+    """The settings to change in a target's configuration."""
+
+    update_fields: dict[str, str]
+    """By path, such as modules.edgeHub.heartbeat, the new value. A host sets only the fields that its own settings
+    allow."""
+    restores: str = ""
+    """In the task of a rollback job, the name of the job that is undone. It is not a field of the API."""
+
+    def summary(self) -> str:
+        """Name the fields but not their values, which may be secret."""
+        return _first(tuple(self.update_fields), "no fields")
+
+
+class Reboot(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Reboot"):
+    """A reboot of the whole host."""
+
+    if_required: bool = False
+    """Whether a host on which no reboot is pending is skipped. Default false."""
+    renew_certificates: bool = False
+    """Whether the reboot renews the certificates of K3s, RKE2 or a kubeadm control plane. With ifRequired, it does so
+    only in the last 22 % of their lifetime, which then counts as a pending reboot. Without it, a host that has no such
+    certificates is skipped. Default false."""
+
+    def summary(self) -> str:
+        return "the host if required" if self.if_required else "the host"
+
+
+Work: TypeAlias = Pull | ConfigUpdate | Reboot
+
+
+class TaskJobSpec(NodeUpgradeJobSpec, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The internal form of the spec of such a job. The fields that its kind does not have keep their defaults."""
+
+    version: str = ""
+    image: str = ""
+    work: Work
+
+
+def work_of(spec: NodeUpgradeJobSpec) -> Work | None:
+    """Return what the job does on a host, or None if it is an upgrade."""
+    return spec.work if isinstance(spec, TaskJobSpec) else None
+
+
+def summary_of(spec: NodeUpgradeJobSpec) -> str:
+    """Return in a few words what the job brings to a node: its version, its images or its fields."""
+    return spec.work.summary() if isinstance(spec, TaskJobSpec) else spec.version
+
+
+def _first(names: tuple[str, ...], if_empty: str) -> str:
+    """Return the first name and how many more there are, or the text `if_empty` if there are no names."""
+    return some(names, str, 1) if names else if_empty

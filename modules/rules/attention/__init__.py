@@ -1,0 +1,44 @@
+"""Decide what needs a person. The notifier, the alerts, the Events, the page, the doctor and `describe` all ask here.
+
+Work needs a person if it has not advanced for longer than its spec and its hosts' habits explain. The files of this
+package therefore list explanations and no causes, and a wait that nobody has thought of is reported. A host is judged
+by its own Node, in `hosts.py`.
+"""
+
+from collections.abc import Iterator
+
+from modules.rules.attention import agents, etcd, fleet, jobs, policies, results, rollouts, skipped
+from modules.rules.attention.model import NEEDS_ATTENTION, NODE, Objects, Problem, Severity, Topic, find_reported
+
+__all__ = ["NEEDS_ATTENTION", "Objects", "Problem", "Severity", "Topic", "find_problems", "list_reported"]
+
+
+def find_problems(objects: Objects, now: float, known: object = ()) -> list[Problem]:
+    """Return everything that needs a person, the most urgent first. `known` is ignored, and only for older callers."""
+    problems = [*agents.judge_leader(objects, now), *map(agents.judge_stray, objects.strays)]
+    if objects.etcd:
+        problems += etcd.judge(objects.etcd, objects.nodes, now)
+    if NODE in objects.unreadable:
+        problems += list_reported(objects)
+    else:
+        problems += _judge_work(objects, now)
+        # No agent can connect while there is no leader, so that time is not held against a host.
+        problems += fleet.judge(objects, problems, min(now, objects.led_at or now))
+    return sorted(skipped.without_suspected(problems), key=lambda problem: problem.order)
+
+
+def list_reported(objects: Objects) -> list[Problem]:
+    """Return the cloud's last answer from the conditions, for a user who may not read the Nodes."""
+    return list(filter(None, (find_reported(work, topic) for topic in Topic for work in objects.works)))
+
+
+def _judge_work(objects: Objects, now: float) -> Iterator[Problem]:
+    yield from jobs.find_unconfirmed(objects, now)
+    unrepaired = {failure.job.metadata.uid for failure in results.find_failures(objects.jobs, objects.nodes)}
+    for job in objects.jobs:
+        yield from jobs.judge(job, objects, now, has_failed_nodes=job.metadata.uid in unrepaired)
+    for rollout in objects.rollouts:
+        if not rollout.metadata.deletion_timestamp:
+            yield from rollouts.judge(rollout, objects, now)
+    for policy, names in policies.share_nodes(objects.policies, objects.nodes):
+        yield from policies.judge(policy, names, objects, now)

@@ -1,0 +1,89 @@
+"""The advice to take a release off, and the judgement of an undo that a person has requested."""
+
+from msgspec.structs import replace
+
+from beehive.api.nodes.inventory import running_version
+from beehive.api.nodes.node import hold_of
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.waits import WaitStatus, waits_of
+from beehive.api.values.version import same
+from modules.rules.attention import absence
+from modules.rules.attention.model import Objects, Problem, Topic, changed_at, find_reported, problem_of
+from modules.rules.kubeadm import KUBERNETES_TARGET
+
+_MISSED = "was not undone on all hosts"
+
+
+def advise(work: NodeRollout | NodeUpgradeJob) -> str:
+    """Return the advice to take the work's change off its hosts, or nothing if that is not possible or has begun."""
+    if isinstance(work, NodeRollout):
+        failure = work.status.failure
+        target = work.spec.template.target
+        can_undo = not (failure and failure.returns_nodes)
+        command = f"beehive rollout undo {work.metadata.name}"
+    else:
+        target = work.spec.target
+        can_undo = kind_of(work).needs_target and not work.spec.is_rollback
+        command = f"beehive job rollback {reference(work)}"
+    if not can_undo or target == KUBERNETES_TARGET:  # A control plane cannot go back.
+        return ""
+    return f"if that change is the cause, take it off first with {command}"
+
+
+def with_advice(problem: Problem, objects: Objects) -> Problem:
+    """Add the advice to a host's problem, if the work that it suspects still exists and the host has its change."""
+    noun, _, name = problem.suspect.partition(" ")
+    work: NodeRollout | NodeUpgradeJob | None = None
+    if noun == "job":
+        work = next((job for job in objects.jobs if reference(job) == name), None)
+    elif rollout := next((rollout for rollout in objects.rollouts if rollout.metadata.name == name), None):
+        version = running_version(objects.nodes[problem.name], rollout.spec.template.target)
+        work = rollout if same(version, rollout.status.version) else None
+    return replace(problem, remedy=advise(work)) if work else problem
+
+
+def is_requested(rollout: NodeRollout) -> bool:
+    return rollout.status.failure is not None and rollout.status.failure.undone
+
+
+def judge(rollout: NodeRollout, objects: Objects) -> Problem | None:
+    """Report the hosts that the undo has missed. The undo itself is what a person has asked for."""
+    if rollout.status.phase == api.ROLLING_BACK:  # A missed host may be returning.
+        reported = find_reported(rollout, Topic.HOSTS_BEHIND)
+        cause = "hosts that it has missed are going back now, so wait for the result"
+        return replace(reported, summary=_MISSED, cause=cause, remedy="") if reported else None
+    missed = [wait for wait in list_missed(rollout) if not _are_held(wait, objects)]
+    if not missed:
+        return None
+    cause = "; ".join(wait.cause for wait in missed)
+    problem = problem_of(rollout, Topic.HOSTS_BEHIND, changed_at(rollout, api.STALLED), cause)
+    names = (name for wait in missed for name in wait.nodes)
+    return replace(problem, summary=_MISSED, remedy=advise_on_missed(rollout, objects)).with_hosts(names)
+
+
+def list_missed(rollout: NodeRollout) -> list[WaitStatus]:
+    """Return why hosts have not gone back. A status of a release up to 0.7.0 has only one text for all of them."""
+    if rollout.status.reason != RolloutReason.ROLLBACK_INCOMPLETE:
+        return []
+    waits = waits_of(rollout.status)
+    return [wait for wait in waits if wait.code == RolloutReason.NODES_NOT_RETURNED] or list(waits)
+
+
+def _are_held(wait: WaitStatus, objects: Objects) -> bool:
+    nodes = [objects.nodes.get(name) for name in wait.nodes]
+    return bool(nodes) and all(node and hold_of(node) is not None for node in nodes)
+
+
+def advise_on_missed(rollout: NodeRollout, objects: Objects) -> str:
+    """Say what to do about the hosts that a rollback has missed. Another undo would not reach one that is off."""
+    nodes = [objects.nodes.get(name) for wait in list_missed(rollout) for name in wait.nodes]
+    if nodes and all(node and absence.is_away(node) for node in nodes):
+        return "an offline host goes back by itself when it returns, so switch it on, or hold it"
+    failure = rollout.status.failure
+    flag = " --keep-data" if failure and failure.roll_back_keeping_data else ""
+    command = f"beehive rollout undo {rollout.metadata.name}{flag}"
+    return f"remove the cause on those hosts, and then try them again with {command}"

@@ -1,0 +1,216 @@
+"""A host is judged by its own Node, whichever work has changed it, and even without any."""
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.nodes.inventory import INVENTORY, Health, encoded, inventory_of
+from beehive.api.nodes.node import HOLD
+from beehive.api.nodes.outages import OUTAGES
+from beehive.environment import rfc3339
+from modules.rules.attention import find_problems
+from tests.support.fakes.jobs import NEW, START, an_entry
+from tests.support.samples.attention import (
+    CRASHED,
+    DAY,
+    HOUR,
+    MINUTE,
+    OFF,
+    UP,
+    completed,
+    ended,
+    host,
+    job,
+    objects_of,
+    recorded,
+    reporting,
+    topics,
+    with_readiness,
+)
+from tests.support.samples.health import CHANGING
+
+STOPPED = Health(state="Down", host="Up", reason="is stopped")
+CRASHING = replace(UP, failure="exit code 3", failure_kind="crashes", harm="crash", harm_repeats=True)
+UPGRADE = ended("Successful")
+SKIP = ended("Skipped", "NotConnected")
+
+
+def annotated(node, annotations):
+    return replace(node, metadata=replace(node.metadata, annotations=node.metadata.annotations | annotations))
+
+
+def problem_of(node, *works, after=HOUR):
+    (problem,) = find_problems(objects_of(*works, hosts=[node]), START + after)
+    return problem
+
+
+# ---- after a change -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("code", ["RollbackFailed", "TimedOut"])
+def test_failed_change_stands_through_a_retry_until_the_host_is_seen_healthy(code):
+    down = reporting(recorded(host(health=CHANGING), ended("Failure", code)), STOPPED)
+    retrying = reporting(down, CHANGING, HOUR)
+    failed_again = recorded(retrying, ended("Failure", "RolledBack", rfc3339(START + HOUR)))
+    repaired = reporting(failed_again, UP, DAY)
+
+    assert problem_of(down) == problem_of(retrying) == problem_of(failed_again)
+    assert OUTAGES not in repaired.metadata.annotations
+    assert topics(2 * DAY, hosts=[reporting(repaired, STOPPED, 2 * DAY)]) == []
+
+
+def test_success_on_another_target_does_not_end_a_failed_rollback():
+    node = recorded(host(health=STOPPED), ended("Failure", "RollbackFailed"))
+
+    assert problem_of(recorded(node, ended("Successful", target="beehive"))).topic == "RollbackFailed"
+
+
+def test_halted_control_plane_stands_while_its_kubelet_works():
+    halted = ended("Failure", "ControlPlaneHalted")
+
+    assert topics(DAY, hosts=[reporting(recorded(host(), halted), UP)]) == ["a Broken"]
+    assert topics(DAY, hosts=[reporting(recorded(host(version=NEW), halted), UP)]) == []
+
+
+@pytest.mark.parametrize(("after", "is_named"), [(HOUR, True), (14 * DAY, False)])
+def test_time_is_that_of_the_fault_and_only_a_close_change_is_named(after, is_named):
+    node = reporting(recorded(host(version=NEW), UPGRADE), CRASHED, after)
+
+    problem = problem_of(node, UPGRADE, after=15 * DAY)
+
+    assert problem.since == int(START + after)
+    assert ("job north" in problem.cause) == is_named
+    assert ("beehive job rollback north" in problem.remedy) == is_named
+
+
+def test_repaired_rollback_is_not_blamed_for_a_later_outage():
+    failed = ended("Failure", "RollbackFailed")
+    node = reporting(reporting(recorded(host(health=CRASHED), failed), UP, HOUR), CRASHED, 14 * DAY)
+
+    assert find_problems(objects_of(failed, hosts=[node]), START + 15 * DAY)[0].topic == "Broken"
+
+
+@pytest.mark.parametrize(("version", "is_advised"), [(NEW, True), ("v1.0.0", False)])
+def test_broken_host_is_offered_the_undo_of_the_release_that_it_runs(version, is_advised):
+    problem = problem_of(host("a", CRASHED, version=version, record={"result": "Succeeded"}), completed())
+
+    assert ("beehive rollout undo north" in problem.remedy) == is_advised
+
+
+def test_release_of_a_plain_job_that_keeps_crashing_is_a_warning_even_without_the_job():
+    node = recorded(host(health=CRASHING), UPGRADE)
+
+    assert (problem_of(node).topic, problem_of(node).severity) == ("Unsteady", "warning")
+    assert topics(HOUR, hosts=[reporting(node, replace(CRASHING, harm_repeats=False))]) == []
+
+
+@pytest.mark.parametrize("text", ["{", "[]", '{"app": 7}', "[" * 5000])
+def test_damaged_record_hides_no_broken_host(text):
+    assert problem_of(annotated(recorded(host(health=CRASHED), UPGRADE), {OUTAGES: text})).topic == "Broken"
+
+
+# ---- without any work -----------------------------------------------------------------------------------------------
+
+
+def test_agent_that_is_away_from_a_ready_node_is_a_problem_after_its_usual_absence():
+    hosts = [host("a", replace(UP, usual_absence=HOUR), left=0, ready=True), host("b")]
+
+    assert [topics(after, hosts=hosts) for after in (HOUR, 2 * HOUR)] == [[], ["a AgentAway"]]
+
+
+@pytest.mark.parametrize(("is_ready", "topic"), [(True, "AgentAway"), (False, "Lost")])
+def test_host_that_leaves_after_a_good_change_is_lost_only_if_its_node_is_not_ready(is_ready, topic):
+    node = host(version=NEW, left=MINUTE, ready=is_ready, record={"result": "Succeeded"})
+
+    assert topics(HOUR, hosts=[node, host("b")]) == [f"a {topic}"]
+
+
+@pytest.mark.parametrize(("other", "blames_hub"), [(host("b", left=5 * MINUTE, ready=True), True), (host("b"), False)])
+def test_agents_that_are_all_away_from_ready_nodes_point_to_the_hub(other, blames_hub):
+    (problem,) = find_problems(objects_of(hosts=[host(left=0, ready=True), other]), START + 11 * MINUTE)
+
+    assert problem.topic == "AgentAway"
+    assert ("firewall" in problem.remedy, problem.command == "beehive doctor") == (blames_hub, blames_hub)
+
+
+def test_host_that_has_just_booted_has_time_to_connect():
+    hosts = [with_readiness(host(left=-30 * DAY), "True", 0), host("b")]
+
+    assert [topics(after * MINUTE, hosts=hosts) for after in (5, 11)] == [[], ["a AgentAway"]]
+
+
+def test_host_that_is_off_is_a_problem_only_if_all_are():
+    assert topics(30 * DAY, hosts=[host(left=0), host("b")]) == []
+    assert topics(HOUR, hosts=[host(left=0), host("b", OFF, left=0)]) == []
+    assert topics(2 * DAY, hosts=[host(left=0), host("b", OFF, left=0)]) == ["fleet AllAgentsAway"]
+
+
+def test_hold_and_uninstall_end_the_problem():
+    node = host(left=0, ready=True)
+    removed = encoded(replace(inventory_of(node), is_uninstalled=True))
+
+    assert topics(DAY, hosts=[node]) == ["a AgentAway"]
+    assert topics(DAY, hosts=[annotated(node, {HOLD: ""})]) == []
+    assert topics(DAY, hosts=[annotated(node, {INVENTORY: removed})]) == []
+
+
+def test_time_without_a_leader_is_not_held_against_the_agents():
+    objects = replace(objects_of(hosts=[host(left=0, ready=True)]), led_at=START + MINUTE)
+
+    assert [problem.topic for problem in find_problems(objects, START + DAY)] == ["NoLeader"]
+
+
+# ---- a skipped host -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("node", "others", "expected"),
+    [
+        (host(left=-HOUR), [], []),
+        (host(returned=HOUR), [], ["north HostsBehind"]),
+        (host(health=OFF, left=2 * HOUR), [], ["north HostsBehind"]),
+        (host(returned=HOUR, version=NEW), [], []),
+        (host(returned=HOUR, version="v9.0.0"), [], []),
+        (annotated(host(returned=HOUR), {HOLD: ""}), [], []),
+        (host(returned=HOUR), [job(name="next", suspend=True)], []),
+        (
+            host(returned=HOUR),
+            [job(an_entry("a", "Pending"), name="next", suspend=True, target="other")],
+            ["north HostsBehind"],
+        ),
+    ],
+    ids=["off", "back", "off again", "has it", "is newer", "held", "in another job", "in one for another target"],
+)
+def test_skipped_host_is_a_problem_once_it_is_back_without_the_version(node, others, expected):
+    assert topics(3 * HOUR, SKIP, *others, hosts=[node, host("b")]) == expected
+
+
+@pytest.mark.parametrize(
+    ("upgraded", "expected"),
+    [
+        (host("b", version=NEW), ["north HostsBehind"]),
+        (reporting(recorded(host("b", version=NEW), UPGRADE), CRASHED), ["b Broken"]),
+        (host("b"), []),
+    ],
+    ids=["works", "is broken", "has gone back"],
+)
+def test_retry_is_not_advised_for_a_release_that_is_suspected_or_was_taken_off(upgraded, expected):
+    entries = (*SKIP.status.node_status, replace(UPGRADE.status.node_status[0], node_name="b"))
+    mixed = replace(SKIP, status=replace(SKIP.status, node_status=entries))
+
+    assert topics(3 * HOUR, mixed, hosts=[host(returned=HOUR), upgraded]) == expected
+
+
+@pytest.mark.parametrize(("left", "expected"), [(-HOUR, []), (HOUR, ["north HostsBehind"])], ids=["off", "was back"])
+@pytest.mark.parametrize("by", ["a retry", "another job"])
+def test_skipping_a_host_again_neither_ends_nor_begins_its_problem(by, left, expected):
+    again = ended("Skipped", "NotConnected", rfc3339(START + 2 * HOUR), name="north" if by == "a retry" else "next")
+    retried = replace(again, status=replace(again.status, start_time=rfc3339(START), observed_retry=1))
+    jobs = [retried] if by == "a retry" else [SKIP, again]
+
+    assert topics(3 * HOUR, *jobs, hosts=[host(health=OFF, left=left), host("b")]) == expected
+
+
+def test_host_that_two_jobs_have_skipped_is_the_problem_of_the_later_one_once_it_is_back():
+    again = ended("Skipped", "NotConnected", rfc3339(START + HOUR), name="next")
+
+    assert topics(3 * HOUR, SKIP, again, hosts=[host(returned=2 * HOUR), host("b")]) == ["next HostsBehind"]
