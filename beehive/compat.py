@@ -30,7 +30,7 @@ MODULES: dict[str, str] = {
     "beehive.messages.wire.writing": "beehive.messages.wire.encode",
     "beehive.messages.wire.posts": "beehive.messages.wire.http_reports",
     "modules.console": "beehive_cli.console",
-    "modules.demo": "beehive_cli.demo",
+    "modules.demo": "beehive_demo",
     "modules.installer": "beehive_cli.installer",
     "modules.ui": "beehive_cli.ui",
     "modules.kube": "modules.clients.kube",

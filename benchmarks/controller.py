@@ -30,7 +30,7 @@ from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, SUCCESSFUL, JobStatus, NodeEntry
 from beehive.api.objects.reasons import ReasonCode
 from beehive.environment import rfc3339
-from beehive_cli.demo.children import wait_until
+from beehive_demo.children import wait_until
 from benchmarks import fleet, large_run
 from benchmarks.large_run import note
 from benchmarks.measure import write

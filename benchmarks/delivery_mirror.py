@@ -24,7 +24,7 @@ from typing import Any
 
 import uvloop
 
-from beehive_cli.demo.children import wait_until
+from beehive_demo.children import wait_until
 from benchmarks.measure import table, write
 from modules.edgehub import identity
 from modules.edgehub.join import join

@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 from beehive.api.objects.nodeupgradejob import FAILURE, UNKNOWN
 from beehive.api.objects.reasons import ReasonCode
-from beehive_cli.demo.cloud import Cloud, reserved_port
+from beehive_demo.cloud import Cloud, reserved_port
 from benchmarks import fleet
 from benchmarks.measure import table
 from benchmarks.wave import WORK, outcome, requests

@@ -20,8 +20,8 @@ from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, T
 from beehive.api.nodes.node import EDGE_LABEL
 from beehive.api.objects.nodeupgradejob import API_VERSION, KIND
 from beehive.api.values.limits import MAX_NODES
-from beehive_cli.console.job.client import JOBS, NODES
-from beehive_cli.demo.children import COMMAND
+from beehive_cli.job.client import JOBS, NODES
+from beehive_demo.children import COMMAND
 from benchmarks.measure import Goal, ratio, spread, table, write
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL, build

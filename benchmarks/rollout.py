@@ -23,7 +23,7 @@ from typing import Any
 from beehive.api.objects.noderollout import COMPLETED, NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.api.validation.size import MAX_OBJECT_SIZE
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from benchmarks.measure import spread, table, write
 from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quiet
 from modules.clients.kube import kinds

@@ -24,7 +24,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from benchmarks import fleet, large_run
 from benchmarks.large_run import PER_HUB, note, start, start_hosts
 from benchmarks.measure import write

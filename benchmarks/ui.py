@@ -15,7 +15,7 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page, expect
 
-from beehive_cli.console.job.client import JOBS, NODES
+from beehive_cli.job.client import JOBS, NODES
 from benchmarks.measure import Goal, ratio, spread, table, write
 from benchmarks.nodes import COUNT, fill
 from tests.compat.released import RELEASES, Released

@@ -34,7 +34,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from beehive.api.values.limits import MAX_NODES
-from beehive_cli.demo.cloud import Cloud, reserved_port
+from beehive_demo.cloud import Cloud, reserved_port
 from benchmarks.measure import cpu_seconds, peak_bytes, spread, table, write
 from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
 from modules.clients.kube import kinds

@@ -19,7 +19,7 @@ from typing import Any
 from beehive.api.nodes import inventory
 from beehive.bus.inbox import Inbox
 from beehive_cli import main as beehive
-from beehive_cli.demo.children import Child
+from beehive_demo.children import Child
 from benchmarks import fleet, wave
 from benchmarks.measure import table, write
 from modules.clients.kube import kinds

@@ -31,15 +31,16 @@ _CLOUD_MODULES = tuple(
 """A host needs only what their settings import, because one file may configure both modes."""
 _OPERATORS = (
     "ca",
-    "demo",
-    "doctor",
+    "cluster",
+    "doctor.checks",
+    "doctor.command",
+    "edge.revocation",
     "etcd",
     "image",
     "job",
     "node",
     "notify",
     "reboot_policy",
-    "revocation",
     "rollout",
     "status",
     "token",
@@ -49,7 +50,7 @@ _CLOUD_CODE = (
     "modules.clients.expressions",
     "modules.taskmanager.cloud",
     *(f"{name}.module" for name in _CLOUD_MODULES),
-    *(f"beehive_cli.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    "beehive_demo",
     "modules.admission.validation",
     "modules.notifier.receivers",
     "modules.bridge.access",
@@ -91,7 +92,7 @@ def roots(program: str, ours: list[str]) -> list[str]:
     """Return the modules from which the build follows imports. `ours` lists all of Beehive's modules."""
     skipped = (
         *EXCLUDED[program],
-        *((*_CLOUD_MODULES, "beehive_cli.console", "modules.clients.kube") if program == EDGE else ()),
+        *((*_CLOUD_MODULES, "beehive_cli.display", "modules.clients.kube", "modules.rules") if program == EDGE else ()),
     )
     return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not _is_within(name, skipped))
 

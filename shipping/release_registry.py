@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from beehive_cli.console.image.logins import docker_key, find_login
+from beehive_cli.image.logins import docker_key, find_login
 from modules.clients.oci.reference import parse_repository, without_tag
 from shipping.commands import run
 

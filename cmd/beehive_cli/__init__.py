@@ -4,8 +4,8 @@
 `keadm` is the tool that upgrades a host. `kubectl-beehive` and `kubectl-nuj` are kubectl plugins, and `kubectl nuj`
 means `beehive job`. kubectl runs `kubectl_complete-nuj` for tab completion.
 
-The files of this package only parse arguments and set exit codes. The logic is in `console`, `ui`, `installer` and
-`demo`.
+Each command has a folder, whose `command.py` has its arguments and exit codes, and whose other files have its logic and
+its output. `cluster` and `display` have what several commands share.
 """
 
 import atexit

@@ -7,14 +7,16 @@ import click
 
 
 def has(module: str) -> bool:
-    """Return whether this program contains a module of `beehive_cli`."""
-    top = module.partition(".")[0]  # A package is left out as a whole.
-    return importlib.util.find_spec(f"beehive_cli.{top}") is not None
+    """Return whether this program contains a Python module."""
+    try:
+        return importlib.util.find_spec(module) is not None
+    except ModuleNotFoundError:  # Its whole package is left out.
+        return False
 
 
 def has_cloud() -> bool:
     """Return whether this program can run the cloud side."""
-    return has("job")
+    return has("beehive_cli.job")
 
 
 def not_included(feature: str) -> click.UsageError:

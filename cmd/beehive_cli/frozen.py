@@ -11,7 +11,7 @@ _OWN = (
     "modules.upgrader.tool",
     "modules.upgrader.host.patch_child",
     "modules.upgrader.host.program.in_place",
-    "beehive_cli.demo.apiserver",
+    "beehive_demo.apiserver",
 )
 _SUPERVISOR = "modules.upgrader.host.process_supervisor"
 

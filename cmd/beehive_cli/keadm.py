@@ -66,7 +66,7 @@ def _execute_next(program: str, arguments: Sequence[str]) -> None:
 
 def _tell_agent(arguments: argparse.Namespace) -> int:
     """Run `ctl confirm` or `ctl reject` as `beehive edge` does, with its exit codes."""
-    from beehive_cli.edge_local import decide  # noqa: PLC0415 - a late import keeps keadm's startup fast
+    from beehive_cli.edge.local import decide  # noqa: PLC0415 - a late import keeps keadm's startup fast
     from beehive_cli.errors import exit_code_of  # noqa: PLC0415
 
     file = arguments.settings and str(arguments.settings)

@@ -3,7 +3,7 @@
 import click
 
 from beehive.errors import RejectedError, UnavailableError
-from beehive_cli.serve import load_settings
+from beehive_cli.serve.command import load_settings
 from modules.notifier import Config, receivers
 from modules.notifier.notices import FAILURE, with_cluster
 from modules.notifier.urls import find_risk, read_urls

@@ -7,7 +7,7 @@ import click
 
 from beehive.errors import RejectedError
 from beehive.files import read_text
-from beehive_cli.serve import load_settings
+from beehive_cli.serve.command import load_settings
 
 
 @click.command()

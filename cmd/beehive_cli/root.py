@@ -12,27 +12,30 @@ from beehive_cli import edition
 from beehive_cli.errors import run_command
 
 COMMANDS = {
-    "demo": ("demo.command", "Upgrade five simulated hosts on this machine, without a cluster or root."),
-    "status": ("status", "Show what needs a person, the work in progress, the versions and etcd."),
-    "doctor": ("doctor", "Check an installation or a cluster, and say how to fix what is wrong."),
-    "job": ("job", "Create, watch and stop node upgrade jobs."),
-    "node": ("node", "Show which nodes are connected, and what they run."),
-    "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),
-    "image": ("image", "Publish a release as an image, and compute deltas."),
-    "ui": ("ui.command", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
-    "reboot-policy": ("reboot_policy", "Show, suspend or resume the policies that reboot hosts."),
-    "notify": ("notify", "Send a test message to the notifier's URLs."),
-    "token": ("token", "Manage the tokens with which edge hosts join."),
-    "edge": ("edge", "Install, join, inspect and control this edge host, or revoke a host's certificates."),
-    "etcd": ("etcd", "Show the etcd members and whether a node may go down."),
-    "ca": ("ca", "Show or replace the hub's certificate authority (CA)."),
-    "routes": ("inspect", "Print which messages each module sends to which."),
-    "crd": ("inspect", "Print a CustomResourceDefinition to install."),
-    "config": ("inspect", "Check or show the configuration."),
-    "version": ("inspect", "Print the versions of Beehive and Python."),
-    "completion": ("inspect", "Print a completion script for bash, zsh or fish."),
-    "ready": ("ready", "Check whether the local process is ready."),
-    "keadm": ("root", "Back up, upgrade or roll back this host, as `keadm` does."),
+    "demo": ("beehive_demo.command", "Upgrade five simulated hosts on this machine, without a cluster or root."),
+    "status": ("beehive_cli.status.command", "Show what needs a person, the work in progress, the versions and etcd."),
+    "doctor": ("beehive_cli.doctor.command", "Check an installation or a cluster, and say how to fix what is wrong."),
+    "job": ("beehive_cli.job.command", "Create, watch and stop node upgrade jobs."),
+    "node": ("beehive_cli.node.command", "Show which nodes are connected, and what they run."),
+    "rollout": ("beehive_cli.rollout.command", "Bring nodes to a version in stages, and keep them there."),
+    "image": ("beehive_cli.image.command", "Publish a release as an image, and compute deltas."),
+    "ui": ("beehive_cli.ui.command", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
+    "reboot-policy": ("beehive_cli.reboot_policy.command", "Show, suspend or resume the policies that reboot hosts."),
+    "notify": ("beehive_cli.notify", "Send a test message to the notifier's URLs."),
+    "token": ("beehive_cli.token.command", "Manage the tokens with which edge hosts join."),
+    "edge": (
+        "beehive_cli.edge.command",
+        "Install, join, inspect and control this edge host, or revoke a host's certificates.",
+    ),
+    "etcd": ("beehive_cli.etcd.command", "Show the etcd members and whether a node may go down."),
+    "ca": ("beehive_cli.ca.command", "Show or replace the hub's certificate authority (CA)."),
+    "routes": ("beehive_cli.inspect.command", "Print which messages each module sends to which."),
+    "crd": ("beehive_cli.inspect.command", "Print a CustomResourceDefinition to install."),
+    "config": ("beehive_cli.inspect.command", "Check or show the configuration."),
+    "version": ("beehive_cli.inspect.command", "Print the versions of Beehive and Python."),
+    "completion": ("beehive_cli.inspect.command", "Print a completion script for bash, zsh or fish."),
+    "ready": ("beehive_cli.ready", "Check whether the local process is ready."),
+    "keadm": ("beehive_cli.root", "Back up, upgrade or roll back this host, as `keadm` does."),
 }
 """Each command's Python module and help line. A module is imported only when its command is used."""
 
@@ -49,7 +52,7 @@ class Commands(click.Group):
         module_name, _help = COMMANDS[name]
         if not edition.has(module_name):
             return edition.placeholder(name)
-        module = importlib.import_module(f"beehive_cli.{module_name}")
+        module = importlib.import_module(module_name)
         command: click.Command = getattr(module, name.replace("-", "_"))
         return command
 
@@ -153,7 +156,7 @@ def beehive(
         return
     if mode != "edge" and not edition.has_cloud():
         raise edition.not_included(f"{mode} mode")
-    from beehive_cli.serve import serve  # noqa: PLC0415
+    from beehive_cli.serve.command import serve  # noqa: PLC0415
 
     _check_modules(mode, modules)
     named = {"runtime.logFormat": log_format, "informer.kubeconfig": kubeconfig, "informer.context": kube_context}

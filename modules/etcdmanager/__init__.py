@@ -23,7 +23,7 @@ OFFERED_PARTS = (
     "publish.sharing",
     "reader",
 )
-"""The further files of this package that the console, the page and the installer may import."""
+"""The further files of this package that the command line may import."""
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:

@@ -19,7 +19,7 @@ OFFERED_PARTS = (
     "cloudcore",
     "foreign_writers",
 )
-"""The further files of this package that the console, the page and the installer may import."""
+"""The further files of this package that the command line may import."""
 
 
 def make(

@@ -12,8 +12,8 @@ from modules.notifier.config import Config
 
 __all__ = ["Config", "make"]
 
-OFFERED_PARTS = ("receivers", "record", "urls")
-"""The further files of this package that the console, the page and the installer may import."""
+OFFERED_PARTS = ("notices", "receivers", "record", "urls")
+"""The further files of this package that the command line may import."""
 
 
 def make(config: Config, environment: Environment, journal: Journal, *, namespace: str = "kubeedge") -> Module:

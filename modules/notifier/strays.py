@@ -1,4 +1,4 @@
-"""Keep the list of the agents that have had no Node for ten minutes, where the console can read it."""
+"""Keep the list of the agents that have had no Node for ten minutes, where commands can read it."""
 
 import contextlib
 from collections.abc import Sequence

@@ -25,7 +25,7 @@ OFFERED_PARTS = (
     "cloud.features.wait_for.check",
     "codes",
 )
-"""The further files of this package that the console, the page and the installer may import."""
+"""The further files of this package that the command line may import."""
 
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:

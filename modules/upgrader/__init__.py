@@ -18,11 +18,15 @@ OFFERED_PARTS = (
     # The installer, the doctor and `beehive image` must see a host as the agent does.
     "agent.interface",
     "host.interface",
+    # `keadm` is a command, and the checks of the settings read the targets.
+    "agent.unused_settings",
+    "keadm.cli",
+    "targets",
     # These only hold data and change text.
     "presets",
     "redaction",
 )
-"""The further files of this package that the console, the page and the installer may import."""
+"""The further files of this package that the command line may import."""
 
 
 def make(config: Config, world: Environment, journal: Journal, *, invalid: tuple[InvalidDropIn, ...] = ()) -> Module:

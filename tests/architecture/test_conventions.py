@@ -27,11 +27,11 @@ def test_cmd_does_not_shadow_standard_module() -> None:
     """`pdb` imports the standard module `cmd`, which this directory would shadow if it had an __init__.py."""
     assert not (TOP / "cmd" / "__init__.py").exists()
     ours = {path.name for path in (TOP / "cmd").iterdir()} - {"__pycache__"}
-    assert ours == {"beehive_cli"}
+    assert ours == {"beehive_cli", "beehive_demo"}
 
 
 def test_no_dependency_shadows_our_packages() -> None:
-    ours = ("beehive", "modules", "beehive_cli")
+    ours = ("beehive", "modules", "beehive_cli", "beehive_demo")
     clashes = [
         f"{found.metadata['Name']}: {file}"
         for found in distributions()
@@ -70,7 +70,7 @@ ALLOWED_BREADTH = {
     "modules/upgrader/attempt/executor.py": "keadm",
     "cmd/beehive_cli/errors.py": "the CLI prints a message instead of a traceback",
     "modules/cloudhub": "error boundaries around one request or message",
-    "cmd/beehive_cli/demo": "the demo's server has an error boundary per request",
+    "cmd/beehive_demo": "the demo's server has an error boundary per request",
 }
 """The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 

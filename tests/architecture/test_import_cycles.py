@@ -10,7 +10,7 @@ import pytest
 from beehive_cli.root import COMMANDS
 from tests.support.tools.source_tree import TOP
 
-ROOTS = {"beehive": TOP / "beehive", "modules": TOP / "modules", "beehive_cli": TOP / "cmd" / "beehive_cli"}
+ROOTS = {path.name: path for path in (TOP / "beehive", TOP / "modules", *TOP.glob("cmd/beehive_*"))}
 
 
 def files() -> dict[str, Path]:
@@ -48,7 +48,7 @@ def circle(graph: Mapping[str, set[str]]) -> list[str]:
 def test_no_import_cycles() -> None:
     known = files()
     graph = {name: imported(path.read_text(encoding="utf-8"), known) - {name} for name, path in known.items()}
-    named = {f"beehive_cli.{file}" for file, _ in COMMANDS.values()}
+    named = {module for module, _ in COMMANDS.values() if module.startswith("beehive_cli.")}
     graph["beehive_cli.root"] |= (named & known.keys()) - {"beehive_cli.root"}
     assert len(named) > 5, "files that the front door imports by name"
     assert len(graph) > 300

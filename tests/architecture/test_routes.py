@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.console.routes import lines, mermaid, table
+from beehive_cli.inspect.routes import lines, mermaid, table
 from modules.registry import MODULES
 
 GOLDEN = Path(__file__).with_name("routes.txt")

@@ -80,7 +80,7 @@ def _record(monkeypatch, tmp_path):
     before(Machine, "remove", lambda machine: copy_files(machine.root, "end"))
     before(ApiServer, "remove", lambda server: copy_jobs(server.kubeconfig))
     try:
-        from beehive_cli.demo.cluster import Cluster  # noqa: PLC0415
+        from beehive_demo.cluster import Cluster  # noqa: PLC0415
     except ImportError:  # Releases up to 0.5.0 have it there.
         from modules.demo.cluster import Cluster  # noqa: PLC0415
     before(Cluster, "end", lambda cluster: copy_jobs(cluster.directory / "kubeconfig"))

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from beehive.config import Duration, Source, former_paths, load, where
 from beehive.errors import ConfigError
 from beehive.runtime.process import sections
-from beehive_cli.demo import run as demo
 from beehive_cli.root import beehive
+from beehive_demo import run as demo
 from modules.edgehub.config import Config as EdgehubConfig
 from modules.registry import MODULES
 from modules.upgrader import config as upgrader

@@ -20,18 +20,18 @@ from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
 from beehive.text import some
-from beehive_cli.console import reboot_policy
-from beehive_cli.console.job import actions as job_actions
-from beehive_cli.console.job import rollback
-from beehive_cli.console.job.build import job_of
-from beehive_cli.console.job.client import Jobs
-from beehive_cli.console.node import hold as holds
-from beehive_cli.console.node.client import change_node
-from beehive_cli.console.resource import Patch
-from beehive_cli.console.rollout import actions as rollout_actions
-from beehive_cli.console.rollout import plan as rollout_plan
-from beehive_cli.console.rollout.client import Rollouts
-from beehive_cli.console.rollout.plan import snapshot_of
+from beehive_cli.cluster.resource import Patch
+from beehive_cli.job import actions as job_actions
+from beehive_cli.job import rollback
+from beehive_cli.job.build import job_of
+from beehive_cli.job.client import Jobs
+from beehive_cli.node import hold as holds
+from beehive_cli.node.client import change_node
+from beehive_cli.reboot_policy import client as reboot_policy
+from beehive_cli.rollout import actions as rollout_actions
+from beehive_cli.rollout import plan as rollout_plan
+from beehive_cli.rollout.client import Rollouts
+from beehive_cli.rollout.plan import snapshot_of
 from beehive_cli.ui import new_rollout
 from beehive_cli.ui.access import Permission
 from beehive_cli.ui.cluster import Snapshot

@@ -15,8 +15,8 @@ from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
 from beehive.errors import UnavailableError
-from beehive_cli.console.cluster_state import CloudRecords, read_records
-from beehive_cli.console.rollout.plan import Cluster
+from beehive_cli.rollout.plan import Cluster
+from beehive_cli.status.cluster_state import CloudRecords, read_records
 from modules.clients.kube.client import Client
 from modules.clients.kube.kinds import JOBS, NODES, REBOOT_POLICIES, ROLLOUTS, Kind, jobs_of
 from modules.clients.kube.optional import OptionalKind

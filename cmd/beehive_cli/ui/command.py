@@ -4,7 +4,7 @@ import asyncio
 
 import click
 
-from beehive_cli.job_options import Cluster, where
+from beehive_cli.cluster.options import Cluster, where
 
 
 @click.command()

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from beehive_cli.console.job.logs import Event
+from beehive_cli.job.logs import Event
 from modules.clients.kube.client import Client
 from modules.clients.kube.responses import error_message, succeeded
 

@@ -7,10 +7,10 @@ from msgspec import Struct
 
 from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
-from beehive_cli.console.job import build as job_build
-from beehive_cli.console.job.build import Manifest
-from beehive_cli.console.output import serialized
-from beehive_cli.console.rollout import build, plan
+from beehive_cli.display.formatting import serialized
+from beehive_cli.job import build as job_build
+from beehive_cli.job.build import Manifest
+from beehive_cli.rollout import build, plan
 from beehive_cli.ui.cluster import Snapshot
 
 _MAX_NAMES = 100

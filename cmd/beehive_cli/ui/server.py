@@ -10,7 +10,7 @@ import uvicorn
 
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from beehive_cli.console.kube_client import reached
+from beehive_cli.cluster.connection import reached
 from beehive_cli.ui.app import Page
 from beehive_cli.ui.cluster import ClusterView
 from beehive_cli.ui.guard import Guard

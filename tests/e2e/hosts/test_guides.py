@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.database import make_database
 from tests.support.hosts.shipped import AGENT, Bare

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.cluster import Cluster
+from beehive_demo.cluster import Cluster
 from tests.support.hosts.cloud import ADDRESS, cloud_at
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.forge import HostFactory

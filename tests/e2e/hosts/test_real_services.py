@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from beehive.api.objects.remarks.status import remarks_of
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import ADDRESS, await_target, cloud_at, register
 from tests.support.hosts.real_applications import APPLICATIONS

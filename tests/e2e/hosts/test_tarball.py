@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.cluster import Cluster, running
+from beehive_demo.cluster import Cluster, running
 from tests.compat.released import LATER
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
 from tests.support.hosts.forge import HostFactory

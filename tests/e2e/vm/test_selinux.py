@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests import TOP
 from tests.e2e.hosts.conftest import forge
 from tests.support.cluster.fixtures import cluster

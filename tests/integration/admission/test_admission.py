@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 from beehive.environment import Environment
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from modules.admission.certificates import make_ca
 from tests.support.admission.serving import Secrets
 from tests.support.admission.webhook import (

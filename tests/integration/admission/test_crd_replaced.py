@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from beehive_cli.demo.cloud import Cloud, reserved_port
+from beehive_demo.cloud import Cloud, reserved_port
 from modules.admission.config import Register
 from modules.admission.registration import patches
 from tests.support.admission.webhook import DEFINITION, JOBS, MERGE, job

@@ -9,7 +9,7 @@ import pytest
 
 from beehive import documents
 from beehive.api.crd.upgrade_job_crd import crd
-from beehive_cli.console import manifests
+from beehive_cli.job import manifests
 
 HEAD = "apiVersion: operations.kubeedge.io/v1alpha2\nkind: NodeUpgradeJob\n"
 JOB = f"{HEAD}metadata:\n  name: a\nspec:\n  version: v1.23.0\n  nodeNames: [edge-1]\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND, Child
+from beehive_demo.children import COMMAND, Child
 from tests import TOP
 from tests.support.contracts.v1alpha1 import SAMPLE, apply_sample
 from tests.support.fleets.real_agents import beehive

@@ -8,9 +8,9 @@ import subprocess
 import httpx
 import pytest
 
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.cloud import Cloud, reserved_port
-from beehive_cli.demo.cluster import running
+from beehive_demo.children import COMMAND
+from beehive_demo.cloud import Cloud, reserved_port
+from beehive_demo.cluster import running
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
 from tests.support.tools.waiting import wait_until
 

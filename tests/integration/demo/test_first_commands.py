@@ -11,8 +11,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from beehive_cli.demo.hosts import program
 from beehive_cli.root import run
+from beehive_demo.hosts import program
 from tests import TOP
 from tests.support.servers.build import KUBECTL, build
 

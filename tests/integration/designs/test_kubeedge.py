@@ -14,8 +14,8 @@ import httpx
 import pytest
 import yaml
 
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
+from beehive_demo.children import COMMAND
+from beehive_demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
 from modules.upgrader.attempt.inspection import lock_host
 from tests import TOP
 from tests.support.admission.webhook import wait_until_called

@@ -6,7 +6,7 @@ import time
 import pytest
 from aetcd import rpc
 
-from beehive_cli.console import etcd as console
+from beehive_cli.etcd import status as console
 from modules.etcdmanager.metrics import gauge_values
 from tests.support.etcd.faults import FORCE, FaultyCluster
 from tests.support.etcd.gate import open_gate

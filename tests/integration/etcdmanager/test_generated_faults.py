@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests.compat.released import RELEASES, Released
 from tests.support.etcd.faults import FaultyCluster
 from tests.support.etcd.gate import open_gate

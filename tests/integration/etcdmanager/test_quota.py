@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from beehive_cli.console.etcd import problems_of
+from beehive_cli.etcd.status import problems_of
 from modules.etcdmanager.publish.report import ReportContext, report
 from tests.support.etcd.cycles import watching
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build

@@ -9,7 +9,7 @@ import pytest
 
 from beehive.api.nodes.inventory import INVENTORY
 from beehive.config import Source, load
-from beehive_cli.demo.hosts import CONFIG, program
+from beehive_demo.hosts import CONFIG, program
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.targets import Targets

@@ -20,7 +20,7 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, NodesRejected
 from beehive.messages.kubernetes import SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew

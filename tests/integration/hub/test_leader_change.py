@@ -17,8 +17,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from beehive_cli.demo.children import http_get
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.children import http_get
+from beehive_demo.cloud import Cloud
 from tests.support.fakes.edges import names
 from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer

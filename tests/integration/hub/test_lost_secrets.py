@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from beehive.api.nodes.inventory import INVENTORY
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests import TOP
 from tests.support.fleets.installed_chart import CHART, OWN, helm
 from tests.support.fleets.mixed_versions import MixedFleet

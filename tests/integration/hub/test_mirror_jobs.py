@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from beehive_cli.demo.children import http_get
-from beehive_cli.demo.cloud import reserved_port
+from beehive_demo.children import http_get
+from beehive_demo.cloud import reserved_port
 from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.tools.waiting import wait_until

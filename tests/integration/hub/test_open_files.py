@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND, Child
+from beehive_demo.children import COMMAND, Child
 from tests.support.fakes.edges import names
 from tests.support.fleets.scripted_agents import EdgeProcess, RolloutEnvironment
 from tests.support.hub.processes import metric

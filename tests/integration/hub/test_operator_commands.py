@@ -15,8 +15,8 @@ from websockets.sync.client import ClientConnection, connect
 
 from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
 from beehive.messages import wire
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.children import COMMAND
+from beehive_demo.cloud import Cloud
 from modules.edgehub import identity
 from tests import TOP
 from tests.support.hub.certificates import csr

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from beehive.api.nodes.identities import IDENTITY
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.hosts import Host, program
+from beehive_demo.children import COMMAND
+from beehive_demo.hosts import Host, program
 from tests.support.fleets.mixed_versions import MixedFleet
 from tests.support.fleets.real_agents import NEW, OLD
 from tests.support.manual.docs import text_of

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from beehive_cli.demo.children import http_get
+from beehive_demo.children import http_get
 from tests.support.fakes.edges import edge_node, names
 from tests.support.fleets.scripted_agents import RolloutEnvironment
 

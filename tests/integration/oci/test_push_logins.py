@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from beehive.errors import RejectedError
-from beehive_cli.console.image.logins import find_login
+from beehive_cli.image.logins import find_login
 from shipping.toolchain import this_machine
 from tests.support.fleets.real_agents import beehive
 from tests.support.servers.build import Published, build

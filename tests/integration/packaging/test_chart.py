@@ -12,8 +12,8 @@ import httpx
 import pytest
 import yaml
 
-from beehive_cli.demo.children import http_get
-from beehive_cli.demo.hosts import Host
+from beehive_demo.children import http_get
+from beehive_demo.hosts import Host
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, build

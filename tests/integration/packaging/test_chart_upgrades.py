@@ -8,8 +8,8 @@ import json
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND, Child
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.children import COMMAND, Child
+from beehive_demo.cloud import Cloud
 from modules.edgehub.join import join
 from shipping.manifests import CHART
 from tests import TOP

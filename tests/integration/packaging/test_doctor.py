@@ -12,7 +12,7 @@ import tarfile
 import pytest
 import yaml
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from shipping.manifests import INSTALL
 from tests.support.fleets.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer

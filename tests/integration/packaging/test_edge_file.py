@@ -14,9 +14,9 @@ from pathlib import Path
 import hdiffpatch
 import pytest
 
-from beehive_cli.demo.children import Child
-from beehive_cli.demo.cluster import Cluster, running
-from beehive_cli.demo.hosts import Host
+from beehive_demo.children import Child
+from beehive_demo.cluster import Cluster, running
+from beehive_demo.hosts import Host
 from shipping.toolchain import GLIBC, PYTHON, Toolchain, this_machine
 from tests import TOP
 from tests.support.servers.images import OciLayout, installation_package

@@ -10,7 +10,7 @@ import pytest
 
 from beehive.api.crd.upgrade_job_crd import NAME as CRD
 from beehive.api.crd.upgrade_job_crd import crd
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL, build

@@ -14,7 +14,7 @@ from cryptography import x509
 from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Source, load
 from beehive.runtime.process import sections
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from modules.cloudhub.config import Mirror
 from modules.etcdmanager.config import effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS

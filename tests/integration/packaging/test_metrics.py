@@ -19,9 +19,9 @@ import yaml
 
 from beehive.module_metrics import Metric
 from beehive.runtime.metrics import CORE_METRICS
-from beehive_cli.demo.cluster import running
-from beehive_cli.demo.runner import ScenarioRunner
-from beehive_cli.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
+from beehive_demo.cluster import running
+from beehive_demo.runner import ScenarioRunner
+from beehive_demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
 from tests.support.docgen.pages import declared, names

@@ -15,10 +15,10 @@ import httpx
 import pytest
 
 from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
-from beehive_cli.demo.cloud import reserved_port
-from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, Host
-from beehive_cli.demo.images import write_layout
 from beehive_cli.root import run
+from beehive_demo.cloud import reserved_port
+from beehive_demo.hosts import CONFIG, EXECUTABLE, Host
+from beehive_demo.images import write_layout
 from tests import TOP
 from tests.support.fleets.real_agents import NEW, OLD, Fleet
 from tests.support.tools.waiting import wait_until

@@ -10,7 +10,7 @@ import subprocess
 import pytest
 import yaml
 
-from beehive_cli.demo.children import http_get
+from beehive_demo.children import http_get
 from shipping.manifests import CHART, POLICIES
 from tests import TOP
 from tests.support.fleets.platform_installation import PlatformInstallation, blocks

@@ -11,10 +11,10 @@ from typing import Any
 import httpx
 import pytest
 
-from beehive_cli.demo.children import COMMAND, command
-from beehive_cli.demo.cluster import NAMESPACE, Cluster, running
-from beehive_cli.demo.runner import ScenarioRunner
-from beehive_cli.demo.scenarios import SCENARIOS
+from beehive_demo.children import COMMAND, command
+from beehive_demo.cluster import NAMESPACE, Cluster, running
+from beehive_demo.runner import ScenarioRunner
+from beehive_demo.scenarios import SCENARIOS
 from tests.support.servers.secret_leaks import leaked_secrets, secrets
 from tests.support.tools.waiting import wait_until
 

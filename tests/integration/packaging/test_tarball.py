@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from beehive_cli.demo.cluster import Cluster, running
+from beehive_demo.cluster import Cluster, running
 from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL

@@ -8,7 +8,7 @@ import subprocess
 
 import yaml
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests import TOP
 
 PATH = "a\x1b]0;title\x07\x9b2J\u202e\nforged"

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from beehive.api.objects.noderollout import GROUP, KIND
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from tests import TOP
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import REST

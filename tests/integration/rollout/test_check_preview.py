@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests import TOP
 from tests.support.fleets.mixed_versions import run
 from tests.support.samples.promql import QUERIES

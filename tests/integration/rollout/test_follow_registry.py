@@ -8,8 +8,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from beehive_cli.console.rollout import actions
-from beehive_cli.demo import cluster, hosts, images
+from beehive_cli.rollout import actions
+from beehive_demo import cluster, hosts, images
 from tests.support.samples.noderollouts import REST
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.tools.waiting import wait_until

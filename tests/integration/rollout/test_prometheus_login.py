@@ -5,7 +5,7 @@ import trustme
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
-from beehive_cli.demo.cloud import reserved_port
+from beehive_demo.cloud import reserved_port
 from modules.rollout import config
 from modules.rollout.prometheus import query
 from tests.support.servers.prometheus import Prometheus

@@ -8,8 +8,8 @@ from click.testing import CliRunner
 from beehive.api.objects.etcd import TURN_KEY, Turn, encode_turn
 from beehive.api.objects.kinds import REBOOTS, UPGRADES
 from beehive.environment import rfc3339
-from beehive_cli.demo.children import COMMAND, Child
 from beehive_cli.root import beehive
+from beehive_demo.children import COMMAND, Child
 from tests import TOP
 from tests.support.tools.waiting import wait_until
 

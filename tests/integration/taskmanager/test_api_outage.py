@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from tests.support.contracts.faults import Act, Proxy, answers
 from tests.support.fakes.edges import Records, names
 from tests.support.fleets.scripted_agents import QUICK, RolloutEnvironment

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from beehive_cli.demo.children import http_get
+from beehive_demo.children import http_get
 from tests.support.fleets.real_agents import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import Variant

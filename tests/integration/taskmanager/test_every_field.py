@@ -20,10 +20,10 @@ import yaml
 from beehive.api.crd.upgrade_job_crd import crd
 from beehive.config import Source, load
 from beehive.environment import rfc3339
-from beehive_cli.demo.children import COMMAND, Child, command
-from beehive_cli.demo.cloud import reserved_port
-from beehive_cli.demo.hosts import EXECUTABLE
-from beehive_cli.demo.hosts import Host as DemoHost
+from beehive_demo.children import COMMAND, Child, command
+from beehive_demo.cloud import reserved_port
+from beehive_demo.hosts import EXECUTABLE
+from beehive_demo.hosts import Host as DemoHost
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config as UpgraderConfig
 from shipping.manifests import render

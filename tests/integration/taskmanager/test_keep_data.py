@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
-from beehive_cli.console.job.rollback import Selection, manifests_keeping_data
-from beehive_cli.demo.children import COMMAND as TODAY
+from beehive_cli.job.rollback import Selection, manifests_keeping_data
+from beehive_demo.children import COMMAND as TODAY
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.fleets.mixed_versions import MixedFleet

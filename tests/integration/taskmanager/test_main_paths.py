@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.cloud import Cloud
-from beehive_cli.demo.hosts import SETTINGS, program
+from beehive_demo.children import COMMAND
+from beehive_demo.cloud import Cloud
+from beehive_demo.hosts import SETTINGS, program
 from tests import TOP
 from tests.support.fleets.mixed_versions import MixedFleet
 from tests.support.fleets.real_agents import NEW, OLD, assert_runs

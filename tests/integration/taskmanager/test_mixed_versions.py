@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from beehive_cli.demo.children import COMMAND as TODAY
+from beehive_demo.children import COMMAND as TODAY
 from tests.compat.released import FIRST, LATER, RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.fleets.mixed_versions import MixedFleet, run

@@ -2,7 +2,7 @@
 
 import sys
 
-from beehive_cli.demo.children import Child
+from beehive_demo.children import Child
 from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment
 from tests.support.samples.kubeedge_jobs import leave, leave_jobs_of_kubeedge
 from tests.vectors import vector

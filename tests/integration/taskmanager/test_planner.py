@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from beehive.api.nodes.node import HISTORY
-from beehive_cli.demo.children import Child
+from beehive_demo.children import Child
 from tests.support.fakes.edges import edge_node, names
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleets.scripted_agents import JOBS, RolloutEnvironment

@@ -14,7 +14,7 @@ from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime.metrics import CORE_METRICS
 from beehive.runtime.process import sections
-from beehive_cli.console import routes
+from beehive_cli.inspect import routes
 from tests.support.docgen import (
     chart,
     commands,

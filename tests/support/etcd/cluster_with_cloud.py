@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.children import COMMAND, Child, http_get
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.children import COMMAND, Child, http_get
+from beehive_demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.etcd import EtcdCluster, Identity

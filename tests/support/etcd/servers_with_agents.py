@@ -12,7 +12,7 @@ import time
 
 import httpx
 
-from beehive_cli.demo.hosts import program
+from beehive_demo.hosts import program
 from tests.support.etcd.links import Links
 from tests.support.fakes.edge_host import OLD
 from tests.support.fleets.mixed_versions import MixedFleet, run

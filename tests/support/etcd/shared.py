@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from beehive_cli.demo.children import COMMAND, Child
-from beehive_cli.demo.cloud import Cloud, reserved_port
-from beehive_cli.demo.hosts import STATE, Host
+from beehive_demo.children import COMMAND, Child
+from beehive_demo.cloud import Cloud, reserved_port
+from beehive_demo.hosts import STATE, Host
 from shipping.manifests import render
 from tests import TOP
 from tests.support.fleets.real_agents import OLD, REPOSITORY, Build, Fleet, beehive

@@ -18,9 +18,9 @@ from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.fleet import SendToNode
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
-from beehive_cli.demo.apiserver import builtin
-from beehive_cli.demo.apiserver.application import Application
-from beehive_cli.demo.apiserver.kinds import from_crd
+from beehive_demo.apiserver import builtin
+from beehive_demo.apiserver.application import Application
+from beehive_demo.apiserver.kinds import from_crd
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
 from modules.informer.config import Config, Lease

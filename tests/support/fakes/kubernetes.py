@@ -48,7 +48,7 @@ from beehive.module import Endpoint
 
 try:
     from beehive.messages.workloads import ListObjects
-    from beehive_cli.demo.apiserver import patch_json
+    from beehive_demo.apiserver import patch_json
 
     _NEWER_REQUESTS = (ListObjects,)
 except ImportError:  # The simulated year also runs on release 0.5.0.

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, Packaged, build

@@ -8,9 +8,9 @@ from typing import Any
 
 import msgspec
 
-from beehive_cli.demo.children import COMMAND, Child
-from beehive_cli.demo.cloud import Cloud, reserved_port
-from beehive_cli.demo.hosts import Host
+from beehive_demo.children import COMMAND, Child
+from beehive_demo.cloud import Cloud, reserved_port
+from beehive_demo.hosts import Host
 from tests.compat.released import TOP
 from tests.support.fakes.edge_host import OLD, program
 from tests.support.hub.processes import HubProcess

@@ -12,10 +12,10 @@ import subprocess
 import msgspec
 import yaml
 
-from beehive_cli.console.installation import variables_of
-from beehive_cli.demo.children import COMMAND, Child, http_get
-from beehive_cli.demo.cloud import Cloud
-from beehive_cli.demo.hosts import Host, program
+from beehive_cli.cluster.namespace import variables_of
+from beehive_demo.children import COMMAND, Child, http_get
+from beehive_demo.cloud import Cloud
+from beehive_demo.hosts import Host, program
 from shipping.manifests import CHART, render
 from tests import TOP
 from tests.support.fleets.installed_chart import add_pod, helm

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.children import COMMAND
-from beehive_cli.demo.cloud import Cloud
-from beehive_cli.demo.hosts import Host
+from beehive_demo.children import COMMAND
+from beehive_demo.cloud import Cloud
+from beehive_demo.hosts import Host
 from tests import TOP
 from tests.support.servers import versions
 from tests.support.servers.apiserver import ApiServer

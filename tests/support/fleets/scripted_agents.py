@@ -20,7 +20,7 @@ import msgspec
 from beehive.api.crd.upgrade_job_crd import crd
 from beehive.api.nodes.inventory import is_connected
 from beehive.api.nodes.node import Node
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.cloud import Cloud
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
 from modules.cloudhub import pki

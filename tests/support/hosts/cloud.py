@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 
-from beehive_cli.demo.cluster import ETCD_REPORT, Cluster
+from beehive_demo.cluster import ETCD_REPORT, Cluster
 from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from beehive_cli.demo.children import COMMAND, Child, http_get
-from beehive_cli.demo.cloud import Cloud
+from beehive_demo.children import COMMAND, Child, http_get
+from beehive_demo.cloud import Cloud
 from tests.support.fleets.scripted_agents import RolloutEnvironment
 from tests.support.servers.nats import NatsCluster
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.sync_api import expect
 
-from beehive_cli.demo.children import COMMAND, Child
+from beehive_demo.children import COMMAND, Child
 from tests import TOP
 from tests.support.servers.browser import chromium, opened
 from tests.support.tools.waiting import wait_until

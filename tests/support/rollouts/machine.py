@@ -25,7 +25,7 @@ from tests.support.rollouts.simulation import HOLD, RolloutSimulation, job_size,
 from tests.support.samples.noderollouts import REST
 
 try:
-    from beehive_cli.console.rollout import actions
+    from beehive_cli.rollout import actions
 except ImportError:  # Releases up to 0.5.0.
     from modules.console.rollout import actions
 

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from beehive_cli.demo.children import COMMAND
+from beehive_demo.children import COMMAND
 from tests.support.fleets.scripted_agents import JOBS
 from tests.support.samples.noderollouts import ROLLOUTS, decoded
 from tests.support.tools.waiting import wait_until

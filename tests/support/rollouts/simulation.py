@@ -270,7 +270,7 @@ class RolloutSimulation:
         self.edit(template=replace(self.rollout.spec.template, **fields))
 
     def annotate(self, patch: dict[str, Any]) -> None:
-        """Apply a patch of `beehive_cli.console.rollout.actions`."""
+        """Apply a patch of `beehive_cli.rollout.actions`."""
         annotations = (self.rollout.metadata.annotations or {}) | patch["metadata"]["annotations"]
         self.rollouts["north"] = replace(self.rollout, metadata=replace(self.rollout.metadata, annotations=annotations))
 

@@ -6,7 +6,7 @@ import shutil
 
 from playwright.sync_api import expect, sync_playwright
 
-from beehive_cli.demo.children import COMMAND, Child
+from beehive_demo.children import COMMAND, Child
 from tests.support.tools.waiting import wait_until
 
 TIMEOUT_MILLISECONDS = 120_000

@@ -13,7 +13,7 @@ from typing import Any
 
 import httpx
 
-from beehive_cli.demo.apiserver.server import Config, Server
+from beehive_demo.apiserver.server import Config, Server
 
 TOKEN = "contract-token"
 
@@ -76,7 +76,7 @@ def subprocess_server(directory: Path, crd: Mapping[str, Any], *arguments: str) 
     """Run a server as a subprocess, as the demo does, and yield its address."""
     (directory / "crd.json").write_text(json.dumps(crd))
     (directory / "token").write_text(f"{TOKEN}\n")
-    command = [sys.executable, "-m", "beehive_cli.demo.apiserver", f"--crd={directory / 'crd.json'}"]
+    command = [sys.executable, "-m", "beehive_demo.apiserver", f"--crd={directory / 'crd.json'}"]
     command += [f"--token-file={directory / 'token'}", "--until-stdin-closes", *arguments]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:

@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from beehive_cli.demo.children import http_get
-from beehive_cli.demo.cloud import reserved_port
+from beehive_demo.children import http_get
+from beehive_demo.cloud import reserved_port
 from modules.bridge.config import Config
 from tests import TOP
 from tests.support.servers.build import NATS, build

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from beehive_cli.demo.cloud import reserved_port
+from beehive_demo.cloud import reserved_port
 from tests.support.tools.waiting import wait_until
 
 T = TypeVar("T")

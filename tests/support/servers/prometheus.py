@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from beehive_cli.demo.cloud import reserved_port
+from beehive_demo.cloud import reserved_port
 from tests.support.servers.processes import Daemon
 
 

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from beehive.api.crd.upgrade_job_crd import crd
-from beehive_cli.demo.apiserver.server import Config as ServerConfig
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Config as ServerConfig
+from beehive_demo.apiserver.server import Server
 from modules.informer import Config
 from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.faults import Proxy

@@ -7,7 +7,7 @@ from typing import Any
 
 import httpx
 
-from beehive_cli.demo.children import http_get
+from beehive_demo.children import http_get
 from tests.support.servers.build import TOXIPROXY, build
 from tests.support.servers.processes import Daemon, with_free_ports
 

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from beehive_cli.errors import run_command
-from beehive_cli.image import image
+from beehive_cli.image.command import image
 from modules.clients.images import ImageRequest, host_architecture
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager

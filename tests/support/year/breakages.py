@@ -21,8 +21,8 @@ from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import NodeChanged, RecordEvent, Rejected
 from beehive.messages.workloads import ListObjects, Objects
-from beehive_cli.console.doctor import unattended as doctor
-from beehive_cli.console.doctor.findings import Check
+from beehive_cli.doctor.checks import unattended as doctor
+from beehive_cli.doctor.findings import Check
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.fleet import Fleet as FleetView
 from modules.clients.kube.responses import Reply

@@ -16,7 +16,7 @@ from random import Random
 from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import LabelSelector
-from beehive_cli.console.reboot_policy import resume_patch, suspend_patch
+from beehive_cli.reboot_policy.client import resume_patch, suspend_patch
 from tests.support.year import generated
 from tests.support.year.generated import NEW, GeneratedFleet, spread
 from tests.support.year.host import DAY, HOUR

@@ -21,8 +21,8 @@ from beehive.api.objects.kinds import UPGRADES, decode_spec
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import DeleteJob
 from beehive.messages.rollouts import RolloutsChanged
-from beehive_cli.console.job import actions as job_actions
-from beehive_cli.console.rollout import actions
+from beehive_cli.job import actions as job_actions
+from beehive_cli.rollout import actions
 from tests.compat.released import RELEASES, Released
 from tests.support.fakes.jobs import a_report, result, with_spec
 from tests.support.samples.noderollouts import REST, decoded, manifest

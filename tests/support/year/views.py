@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import msgspec
 
 from beehive.api.objects.kinds import UPGRADES
-from beehive_cli.console.doctor import unattended as doctor
-from beehive_cli.console.doctor.findings import Check
-from beehive_cli.console.status import summarize
+from beehive_cli.doctor.checks import unattended as doctor
+from beehive_cli.doctor.findings import Check
+from beehive_cli.status.render import summarize
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.fleet import Fleet
 from modules.clients.kube.responses import Reply
@@ -17,7 +17,7 @@ from modules.rules.attention import Objects
 
 try:
     from beehive.api.nodes.stray_agents import decode_strays
-    from beehive_cli.console.cluster_state import CloudRecords
+    from beehive_cli.status.cluster_state import CloudRecords
 except ImportError:  # Release 0.8.0.
     CloudRecords = None
 

@@ -21,7 +21,7 @@ from tests.support.year.cloud import Cloud
 from tests.support.year.host import CRASHES_LATE, CUTS_NETWORK, DAY, HOUR, KEEPS_EXITING, Host
 
 try:
-    from beehive_cli.console.rollout import actions
+    from beehive_cli.rollout import actions
 except ImportError:  # Releases up to 0.5.0.
     from modules.console.rollout import actions
 

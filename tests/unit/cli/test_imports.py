@@ -43,4 +43,4 @@ def test_job_list_imports_no_models_and_leaves_the_library_whole(tmp_path, monke
         "grpc",
     }
     assert "modules.registry" not in imported
-    assert not imported & {"beehive_cli.console.job.logs", "beehive_cli.console.job.rollback"}
+    assert not imported & {"beehive_cli.job.logs", "beehive_cli.job.rollback"}

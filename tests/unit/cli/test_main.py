@@ -14,9 +14,9 @@ import yaml
 from beehive.config import Source, load
 from beehive.errors import EXIT_CONFIG, EXIT_FAILED, EXIT_OK, EXIT_RUNTIME, EXIT_USAGE
 from beehive.messages.host import Waiting
-from beehive_cli.demo.scenarios import SCENARIOS
 from beehive_cli.keadm import run as keadm
 from beehive_cli.root import run
+from beehive_demo.scenarios import SCENARIOS
 from modules.upgrader.attempt.confirmation import load_decision, wait_for
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host

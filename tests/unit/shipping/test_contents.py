@@ -15,7 +15,7 @@ for package in (*(f"modules.{name}" for name in on_hosts), "beehive_cli.installe
     for module in pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
-import beehive_cli.console.host
+import beehive_cli.edge.status
 from beehive_cli.root import run
 commands = ("routes", "config show", "edge --help", "ready --help", "--mode cloud", "job list -o json", "edge revoke a")
 print([run(command.split()) for command in commands])

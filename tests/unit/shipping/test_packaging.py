@@ -24,7 +24,7 @@ from tests import TOP
     [
         (["-m", "modules.upgrader.tool", "upgrade", "edge"], ("modules.upgrader.tool", ["upgrade", "edge"])),
         (["-m", "beehive_cli", "--mode", "edge"], ("beehive_cli", ["--mode", "edge"])),
-        (["-m", "beehive_cli.demo.apiserver"], ("beehive_cli.demo.apiserver", [])),
+        (["-m", "beehive_demo.apiserver"], ("beehive_demo.apiserver", [])),
         (["-I", "-S", process_supervisor.__file__, "spec"], ("modules.upgrader.host.process_supervisor", ["spec"])),
         (
             ["-I", "-S", "/lib/modules/upgrader/host/process_supervisor.pyc", "s"],

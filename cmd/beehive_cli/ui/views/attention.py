@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from beehive.api.objects import noderebootpolicy, noderollout
 from beehive.api.objects.kinds import reference
 from beehive.text import as_sentence
-from beehive_cli.console.fleet import AttentionItem, as_items
+from beehive_cli.status.fleet import AttentionItem, as_items
 from beehive_cli.ui.cluster import Snapshot
 from modules.rules.attention import find_problems
 from modules.rules.attention.groups import LIST_ALL

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from beehive_cli.console import etcd
+from beehive_cli.etcd import status
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 
@@ -13,6 +13,6 @@ def etcd_view(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) ->
     if isinstance(report, str):
         return {"missing": report, "isOff": not snapshot.records.is_report_unreadable}
     return {
-        "report": etcd.with_turn(report, snapshot.records.turn),
-        "stale": bool(etcd.stale(report, now) or snapshot.outage),
+        "report": status.with_turn(report, snapshot.records.turn),
+        "stale": bool(status.stale(report, now) or snapshot.outage),
     }

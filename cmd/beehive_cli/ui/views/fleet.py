@@ -9,10 +9,10 @@ import msgspec
 from beehive.api.nodes.node import Node
 from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.api.values.version import all_numbers
-from beehive_cli.console.fleet import SummarizedNode, count_versions, find_states
-from beehive_cli.console.job import build
-from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
-from beehive_cli.console.status import describe_gaps, find_headline, group_items
+from beehive_cli.job import build
+from beehive_cli.node.summary import NodeSummary, entries_by_node, summary
+from beehive_cli.status.fleet import SummarizedNode, count_versions, find_states
+from beehive_cli.status.render import describe_gaps, find_headline, group_items
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import show_items

@@ -16,11 +16,11 @@ from beehive.api.objects.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive_cli.console.job import explain, logs
-from beehive_cli.console.job.explain import remedy
-from beehive_cli.console.job.render import entry_row
-from beehive_cli.console.output import parse_time
-from beehive_cli.console.view import details_of, host_warnings, message_of
+from beehive_cli.display.formatting import parse_time
+from beehive_cli.job import explain, logs
+from beehive_cli.job.explain import remedy
+from beehive_cli.job.node_table import details_of, host_warnings, message_of
+from beehive_cli.job.render import entry_row
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 

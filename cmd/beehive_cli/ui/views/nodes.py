@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from beehive.api.nodes.inventory import Inventory, inventory_of
 from beehive.api.objects.kinds import reference
-from beehive_cli.console.node import render
-from beehive_cli.console.node.summary import entries_by_node, summary
+from beehive_cli.node import render
+from beehive_cli.node.summary import entries_by_node, summary
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items

@@ -12,10 +12,10 @@ from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
 from beehive.api.objects.nodeupgradejob import PENDING, NodeUpgradeJob, Window
 from beehive.api.objects.waits import waits_of
 from beehive.text import one_line
-from beehive_cli.console.job.plan_rules import window_preview
-from beehive_cli.console.output import serialized
-from beehive_cli.console.view import message_of
-from beehive_cli.console.waits import describe_waits
+from beehive_cli.display.formatting import serialized
+from beehive_cli.display.waits import describe_waits
+from beehive_cli.job.node_table import message_of
+from beehive_cli.job.plan.rules import window_preview
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items

@@ -13,12 +13,12 @@ from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import waits_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
-from beehive_cli.console.output import serialized
-from beehive_cli.console.rollout import render
-from beehive_cli.console.rollout.actions import advice
-from beehive_cli.console.rollout.releases import describe_releases
-from beehive_cli.console.waits import describe_waits
+from beehive_cli.display.formatting import serialized
+from beehive_cli.display.waits import describe_waits
+from beehive_cli.job.plan.rules import WindowPreview, window_preview
+from beehive_cli.rollout import render
+from beehive_cli.rollout.actions import advice
+from beehive_cli.rollout.releases import describe_releases
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views import Parts
 from beehive_cli.ui.views.attention import items_of, list_items

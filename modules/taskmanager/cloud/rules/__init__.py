@@ -1,4 +1,4 @@
-"""The pure types and rules that the features, the planner and the console share. They import none of these.
+"""The pure types and rules that the features, the planner and the commands share. They import none of these.
 
 * `model` defines the planner's input and output. `node_index` finds the few Nodes that matter to every job.
 * `jobs` and `entries` answer questions about a job and its entries. `ownership` reads which job holds a Node.

@@ -14,7 +14,7 @@ from beehive.api.crd.upgrade_job_crd import crd, crd_yaml, schema
 from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.validation.job_rules import problems
 from beehive.api.values import limits
-from beehive_cli import inspect
+from beehive_cli.inspect import command as inspect
 from tests import TOP
 from tests.support.tools.schemas import every
 

@@ -22,7 +22,7 @@ from beehive.api.objects.noderebootpolicy import (
 from beehive.api.objects.nodeupgradejob import JobStatus, LabelSelector
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
-from beehive_cli.console.cluster_state import CloudRecords
+from beehive_cli.status.cluster_state import CloudRecords
 from beehive_cli.ui import actions
 from beehive_cli.ui.app import changes
 from beehive_cli.ui.cluster import ClusterView, Snapshot

@@ -39,7 +39,7 @@ def test_no_oidc_issuer_is_asked_if_it_cannot_be_verified(monkeypatch):
         ("modules.clients.kube.connection", "_FencedRequest", "send"),
         ("modules.edgehub.client", "_Connect", "process_redirect"),
         ("beehive_cli.ui.server", "_Server", "handle_exit shutdown"),
-        ("beehive_cli.demo.apiserver.server", "_Uvicorn", "startup main_loop shutdown capture_signals"),
+        ("beehive_demo.apiserver.server", "_Uvicorn", "startup main_loop shutdown capture_signals"),
     ],
 )
 def test_undocumented_class_still_has_the_methods_that_beehive_overrides(module, name, methods):

@@ -13,7 +13,7 @@ from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
 from beehive.environment import Environment
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PutSecret, RecordEvent, SecretChanged, Unreachable
-from beehive_cli.console.tokens import PkiAdmin, read_backup
+from beehive_cli.token.pki_admin import PkiAdmin, read_backup
 from modules.cloudhub import pki, trust, trust_monitor
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.secret_store import RESTORED, SecretStore

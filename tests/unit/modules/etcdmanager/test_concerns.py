@@ -9,8 +9,8 @@ from beehive.api.objects.etcd import Turn, decode_turn
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import LeadershipChanged
-from beehive_cli.console.etcd import lines, problems_of
-from beehive_cli.console.etcd_changes import find_member, preview_removal
+from beehive_cli.etcd.changes import find_member, preview_removal
+from beehive_cli.etcd.status import lines, problems_of
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.decide.members import mismatches
 from modules.etcdmanager.module import EtcdManager

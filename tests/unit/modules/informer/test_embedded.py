@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Server
 from modules.informer import Config
 from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import InformerContract

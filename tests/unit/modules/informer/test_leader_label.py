@@ -6,7 +6,7 @@ import math
 from collections.abc import AsyncIterator
 from typing import Any
 
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Server
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
 from modules.informer.config import Config

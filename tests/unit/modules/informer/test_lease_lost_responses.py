@@ -9,8 +9,8 @@ import pytest
 
 from beehive.api.objects.lease import Lease
 from beehive.environment import Environment
-from beehive_cli.demo.apiserver import builtin
-from beehive_cli.demo.apiserver.application import Application
+from beehive_demo.apiserver import builtin
+from beehive_demo.apiserver.application import Application
 from modules.clients.kube.connection import Connection
 from modules.informer.config import Config
 from modules.informer.leader_election import LeaderElector

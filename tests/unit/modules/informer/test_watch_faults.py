@@ -18,7 +18,7 @@ from beehive.messages.kubernetes import (
     Patched,
     PatchNode,
 )
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Server
 from modules.informer import Config
 from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture
 from tests.support.contracts.faults import (

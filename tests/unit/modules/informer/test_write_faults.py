@@ -21,8 +21,8 @@ from beehive.messages.kubernetes import (
     Rejected,
     Unreachable,
 )
-from beehive_cli.demo.apiserver.server import Config as ServerConfig
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Config as ServerConfig
+from beehive_demo.apiserver.server import Server
 from modules.informer import Config
 from modules.informer.config import Lease
 from modules.informer.module import Informer

@@ -8,7 +8,7 @@ from beehive.api.objects.etcd import Concern, ConcernCode, EtcdState
 from beehive.api.objects.noderollout import Failure, Revision
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from modules.notifier.metrics import FAILING
 from modules.notifier.notices import about_news, as_text
 from modules.rules.attention import Objects

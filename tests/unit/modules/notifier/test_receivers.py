@@ -12,8 +12,8 @@ import requests
 from click.testing import CliRunner
 
 from beehive.errors import RejectedError, UnavailableError
-from beehive_cli.demo.certificate import write_certificate
 from beehive_cli.notify import notify
+from beehive_demo.certificate import write_certificate
 from modules.notifier import receivers, urls
 from tests.support.fakes.webhook import webhook
 

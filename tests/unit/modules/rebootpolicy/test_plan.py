@@ -17,8 +17,8 @@ from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.api.objects.waits import line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
-from beehive_cli.console.job import actions, explain
-from beehive_cli.console.reboot_policy import resume_patch
+from beehive_cli.job import actions, explain
+from beehive_cli.reboot_policy.client import resume_patch
 from modules.rebootpolicy.plan import decide
 from modules.rebootpolicy.records import Observed
 from modules.rules.attention import Objects, find_problems

@@ -3,7 +3,7 @@
 import asyncio
 
 from beehive.messages.kubernetes import StoreRestored
-from beehive_cli.console.reboot_policy import resume_patch
+from beehive_cli.reboot_policy.client import resume_patch
 from tests.support.year.cloud import _Informer
 from tests.support.year.kernels import EFFECTS, RebootedFleet
 

@@ -5,7 +5,7 @@ from asyncio import gather, sleep
 import pytest
 
 from beehive.api.objects import noderollout as api
-from beehive_cli.console.rollout import actions, render
+from beehive_cli.rollout import actions, render
 from tests.support.year import pasts
 from tests.support.year.generated import OLD
 from tests.support.year.host import DAY, HOUR

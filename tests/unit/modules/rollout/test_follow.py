@@ -8,8 +8,8 @@ from beehive.api.objects.meta import condition
 from beehive.api.objects.nodeupgradejob import Window
 from beehive.api.values.version_range import is_in_range, parse_range, version_of_tag
 from beehive.errors import RejectedError, UnavailableError
-from beehive_cli.console.rollout import actions
-from beehive_cli.console.rollout.releases import describe_releases
+from beehive_cli.rollout import actions
+from beehive_cli.rollout.releases import describe_releases
 from modules.rollout import channels, metrics
 from modules.rollout.config import Config
 from modules.rollout.plan.model import CheckResult, ImageLookup, LookupResult

@@ -7,10 +7,10 @@ from beehive.api.nodes.rollout_records import INSTALLATION
 from beehive.api.objects import noderollout as api
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Window
 from beehive.errors import RejectedError
-from beehive_cli.console.job import actions as job_actions
-from beehive_cli.console.job import explain
-from beehive_cli.console.job import rollback as job_rollback
-from beehive_cli.console.rollout import actions
+from beehive_cli.job import actions as job_actions
+from beehive_cli.job import explain
+from beehive_cli.job import rollback as job_rollback
+from beehive_cli.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.hosts import BROKER, CURRENT, FIRST, SECOND
 from tests.support.rollouts.simulation import HOLD, RolloutSimulation

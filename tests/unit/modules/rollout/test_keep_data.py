@@ -5,9 +5,9 @@ from functools import partial
 import pytest
 
 from beehive.api.objects import noderollout as api
-from beehive_cli.console.job import explain
-from beehive_cli.console.job import rollback as job_rollback
-from beehive_cli.console.rollout import actions
+from beehive_cli.job import explain
+from beehive_cli.job import rollback as job_rollback
+from beehive_cli.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import CANARY, REST

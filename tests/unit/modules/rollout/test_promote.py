@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.objects import noderollout as api
 from beehive.errors import RejectedError
-from beehive_cli.console.rollout import actions, render
+from beehive_cli.rollout import actions, render
 from modules.rollout.plan.model import CheckResult
 from tests.support.rollouts.cases import SOAK, broker, completed, soaking
 from tests.support.samples.noderollouts import REST

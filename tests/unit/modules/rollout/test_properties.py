@@ -12,7 +12,7 @@ from beehive.api.nodes.node import version_of
 from beehive.api.objects import noderollout as api
 from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
-from beehive_cli.console.rollout import actions, plan
+from beehive_cli.rollout import actions, plan
 from modules.rollout.plan.jobs import ratio
 from modules.rollout.plan.spread import ShuffledNodes, Spread, place_of
 from tests.support.fakes.jobs import NEW, OLD

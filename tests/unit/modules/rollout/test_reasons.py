@@ -14,7 +14,7 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.nodeupgradejob import IN_PROGRESS
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.rollout_reasons import RolloutReason
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from modules.rollout.plan import classify, model
 from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import CheckResult, Observed

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, UPGRADE, Build, ImageDigests
 from beehive.messages.tasks import ReportAck
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from modules.taskmanager.cloud.rules.commands import start_task
 from tests.support.fakes.jobs import NEW, a_report
 from tests.support.rollouts.simulation import RolloutSimulation, job_size

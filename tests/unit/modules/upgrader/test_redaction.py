@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from beehive.errors import EXIT_CONFIG, RejectedError
 from beehive_cli import keadm
-from beehive_cli.console.doctor.bundle import redacted
+from beehive_cli.doctor.bundle import redacted
 from modules.upgrader.kinds.configuration import values
 from modules.upgrader.redaction import arguments_of, log_excerpt, parts_of_fields, sanitised, without_values
 from tests.support.tools.yardstick import grows_linearly

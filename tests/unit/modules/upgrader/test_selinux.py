@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from beehive_cli.console.doctor.findings import Check
-from beehive_cli.console.doctor.host_selinux import labels_and_denials
+from beehive_cli.doctor.findings import Check
+from beehive_cli.edge.doctor.selinux import labels_and_denials
 from beehive_cli.installer import versions
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files

@@ -10,7 +10,7 @@ from beehive.api.objects.kinds import CONFIG_UPDATES, OPTIONAL_KINDS, PULLS, dec
 from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.validation.immutability import change_problems
 from beehive.api.validation.job_rules import problems
-from beehive_cli.console.manifests import validate_text
+from beehive_cli.job.manifests import validate_text
 from tests import TOP
 
 TEMPLATE = "spec.imagePrePullTemplate"

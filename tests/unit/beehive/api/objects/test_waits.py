@@ -6,7 +6,7 @@ from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.api.objects.waits import WaitCode, wait_of, waits_of
 from beehive.api.validation.size import json_size
 from beehive.environment import rfc3339
-from beehive_cli.console.waits import describe_waits
+from beehive_cli.display.waits import describe_waits
 from modules.notifier.notices import about_problems
 from modules.rules.attention import find_problems
 from modules.taskmanager.cloud.rules.summary import with_waits

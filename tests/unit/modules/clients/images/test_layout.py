@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError, UnavailableError
-from beehive_cli.demo.images import Files, write_layout
+from beehive_demo.images import Files, write_layout
 from modules.clients.images import ArchiveSource, Fetched, LayoutSource, Source, WantedFile, fetch, resolve
 from modules.clients.images import install as place_module
 from tests import TOP

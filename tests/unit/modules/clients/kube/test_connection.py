@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 
 from beehive.errors import ConfigError
-from beehive_cli.demo.apiserver.server import Server
+from beehive_demo.apiserver.server import Server
 from modules.clients.kube.client import Client
 from modules.clients.kube.config import Config
 from modules.clients.kube.connection import Connection

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from beehive_cli.console.job import explain
-from beehive_cli.console.rollout import actions, render
+from beehive_cli.job import explain
+from beehive_cli.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.cases import (
     HEALTHY,

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.objects.noderollout import RolloutStatus
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from modules.rollout.plan import observe
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import CheckResult

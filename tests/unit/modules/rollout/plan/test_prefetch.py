@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.api.objects.noderollout import PREFETCH_LABEL
-from beehive_cli.console.rollout import actions
+from beehive_cli.rollout import actions
 from tests.support.fakes.jobs import NEW
 from tests.support.rollouts.simulation import RolloutSimulation, job_size
 from tests.support.samples.noderollouts import REST

@@ -2,8 +2,8 @@
 
 import pytest
 
-from beehive_cli.console.doctor.unattended import find_uncovered
-from beehive_cli.console.rollout import actions
+from beehive_cli.doctor.checks.unattended import find_uncovered
+from beehive_cli.rollout import actions
 from tests.support.rollouts.cases import (
     K3S_NEW,
     K3S_NEXT,

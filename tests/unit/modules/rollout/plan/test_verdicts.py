@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import LabelSelector
-from beehive_cli.console.rollout import actions, render
+from beehive_cli.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.hosts import BROKER, CURRENT, EXIT, SECOND
 from tests.support.rollouts.simulation import RolloutSimulation

@@ -11,8 +11,8 @@ from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
-from beehive_cli.console.job import actions
-from beehive_cli.console.job.explain import reasons
+from beehive_cli.job import actions
+from beehive_cli.job.explain import reasons
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import ControllerHarness, unreachable
 from tests.vectors import vector

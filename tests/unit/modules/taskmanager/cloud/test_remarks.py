@@ -3,8 +3,8 @@
 import pytest
 
 from beehive.api.objects.remarks.codes import RemarkCode
-from beehive_cli.console.job import logs, render, watch
-from beehive_cli.console.view import message_of
+from beehive_cli.job import logs, render, watch
+from beehive_cli.job.node_table import message_of
 from tests.support.fakes.jobs import OLD, START, a_job, a_node, result, success
 from tests.support.taskmanager.planning import settled
 

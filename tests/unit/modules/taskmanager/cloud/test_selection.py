@@ -4,7 +4,7 @@ import pytest
 
 from beehive.api.nodes.node import EDGE_LABEL
 from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, SelectorRequirement
-from beehive_cli.console.job.explain import reasons
+from beehive_cli.job.explain import reasons
 from modules.rules.node_warnings import selector_warnings
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import ControllerHarness

@@ -10,10 +10,10 @@ from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Verif
 from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.messages.fleet import InventoryReported
 from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
-from beehive_cli.console.job import render, watch
-from beehive_cli.console.node import render as node_render
-from beehive_cli.console.node.summary import summary
-from beehive_cli.console.output import table
+from beehive_cli.display.formatting import table
+from beehive_cli.job import render, watch
+from beehive_cli.node import render as node_render
+from beehive_cli.node.summary import summary
 from modules.informer.node_metrics import health_states
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, fleet, phases, result, rolled_back, success
 from tests.support.samples.health import CHANGING, CRASHED, DEGRADED, EXIT, WELL, inventory

@@ -10,8 +10,8 @@ from beehive.api.objects.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE
-from beehive_cli.console.job.plan import lines, preview
-from beehive_cli.console.job.plan_etcd import with_verdict
+from beehive_cli.job.plan.etcd import with_verdict
+from beehive_cli.job.plan.preview import lines, preview
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import begun

@@ -7,7 +7,7 @@ import pytest
 
 from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.messages.wire.http_reports import upgrade_result
-from beehive_cli.console.job import render, watch
+from beehive_cli.job import render, watch
 from modules.upgrader.agent import status
 from modules.upgrader.attempt.record import all_records, load_record
 from modules.upgrader.attempt.remarks import for_cloud

@@ -7,8 +7,8 @@ from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, T
 from beehive.api.nodes.node import CONTROL_PLANE_LABEL, NodeCondition
 from beehive.api.objects.nodeupgradejob import Drain, Rollback, Verification
 from beehive.messages.tasks import FEATURES
-from beehive_cli.console.job import rollback
-from beehive_cli.console.job.plan import lines, preview
+from beehive_cli.job import rollback
+from beehive_cli.job.plan.preview import lines, preview
 from modules.rules.kubeadm import drain_of
 from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.cloud.features.drain.rules import check_access

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodes.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node, has_cordon
-from beehive_cli.demo.apiserver.patch_json import apply
+from beehive_demo.apiserver.patch_json import apply
 from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of
 from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, is_applied
 from tests.support.fakes.jobs import NEW, OLD, a_node

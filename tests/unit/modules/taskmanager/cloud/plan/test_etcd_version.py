@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive_cli.console.job.plan import preview
-from beehive_cli.console.job.plan_etcd import with_verdict
+from beehive_cli.job.plan.etcd import with_verdict
+from beehive_cli.job.plan.preview import preview
 from modules.etcdmanager.publish.gate_input import verdict
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import THREE, WELL

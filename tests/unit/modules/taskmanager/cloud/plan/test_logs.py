@@ -2,7 +2,7 @@
 
 from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
 from beehive.api.values.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES, MAX_LOGS
-from beehive_cli.console.job.logs import lines, missing_log_note
+from beehive_cli.job.logs import lines, missing_log_note
 from modules.upgrader.redaction import log_excerpt
 from tests.support.fakes.jobs import a_job, nodes, rolled_back, with_spec
 from tests.support.taskmanager.planning import settled

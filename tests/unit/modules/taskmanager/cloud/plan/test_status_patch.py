@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from beehive.api.objects.meta import Condition
 from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry
 from beehive.messages.kubernetes import PatchOperation
-from beehive_cli.demo.apiserver.patch_json import apply
+from beehive_demo.apiserver.patch_json import apply
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from tests.support.fakes.jobs import an_entry, result
 

@@ -5,7 +5,7 @@ import pytest
 from beehive.api.nodes.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.objects.nodeupgradejob import Rollback, Verification
 from beehive.messages.tasks import FEATURES
-from beehive_cli.console.job.plan import lines, preview
+from beehive_cli.job.plan.preview import lines, preview
 from tests.support.fakes.jobs import START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.planning import planned, settled
 

@@ -1,0 +1,1 @@
+"""`beehive ca`, which shows and replaces the hub's certificate authority."""

@@ -1,0 +1,1 @@
+"""What the commands that talk to a cluster share: their options, the connection and the requests."""

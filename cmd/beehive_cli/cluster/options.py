@@ -1,0 +1,254 @@
+"""What the `beehive job` commands share: cluster selection, output formats and confirmation prompts."""
+
+import asyncio
+import functools
+import os
+import re
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+import click
+
+from beehive.api.objects.kinds import KINDS, reference
+from beehive.api.objects.nodeupgradejob import KIND
+from beehive.environment import Environment
+from beehive.errors import BeehiveError, RejectedError
+from beehive_cli.cluster.connection import reached
+from beehive_cli.display.formatting import columns, serialized
+from beehive_cli.job import render
+from beehive_cli.job.client import Jobs, StoredJob
+from modules.clients.kube.client import Client
+from modules.clients.kube.config import Config as ApiConfig
+from modules.taskmanager.codes import one_line
+
+T = TypeVar("T")
+Decorator = Callable[[Any], Any]
+_COMPLETION_TIMEOUT = 3.0
+_CLIENT_DRY_RUN = "--dry-run-client"
+
+
+class JobCommand(click.Command):
+    """A command that accepts kubectl's `--dry-run=MODE`. The option stays a flag, so it never consumes a job's name.
+
+    `--dry-run=server` becomes `--dry-run`, `--dry-run=client` becomes a hidden flag, and `--dry-run=none` is dropped. A
+    command accepts only the modes whose flags it has.
+    """
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        known = {flag for parameter in self.params for flag in parameter.opts}
+        flag_by_mode = {"server": "--dry-run", "client": _CLIENT_DRY_RUN}
+        modes = {mode: flag for mode, flag in flag_by_mode.items() if flag in known}
+        rewritten = []
+        for argument in args:
+            option, equals, mode = argument.partition("=")
+            is_dry_run_with_mode = option == "--dry-run" and bool(equals)
+            if not is_dry_run_with_mode or not modes:
+                rewritten.append(argument)
+            elif mode in modes:
+                rewritten.append(modes[mode])
+            elif mode != "none":
+                raise click.UsageError(f"--dry-run takes {', '.join(modes)} or none here, not {mode!r}", ctx)
+        return super().parse_args(ctx, rewritten)
+
+
+class Cluster(NamedTuple):
+    """The options that select the cluster."""
+
+    kubeconfig: str = ""
+    context: str = ""
+    file: str = ""
+    namespace: str = ""
+
+    def settings(self) -> dict[str, Any]:
+        """Return all settings, with the cluster that these options select."""
+        from beehive_cli.serve.command import load_settings  # noqa: PLC0415 - it imports the settings of every module
+
+        flags = {f"informer.{name}": value for name, value in self._asdict().items() if value and name != "file"}
+        settings = load_settings(self.file or None, flags)
+        if self.context and settings["informer"].server:
+            raise click.UsageError("--context cannot be used with informer.server, which the configuration sets")
+        return settings
+
+    async def installation(self, client: Client, *, required: bool = False) -> dict[str, Any]:
+        """Return the settings with the namespace and the object names of Beehive's installation.
+
+        With `--config`, they are taken from that file. Otherwise the installation is looked up in the cluster. If there
+        is none, raise NotInstalledError if it is `required`, and else return the settings as they are.
+        """
+        from beehive_cli.cluster.namespace import NotInstalledError, locate  # noqa: PLC0415 - as above
+
+        settings = self.settings()
+        if self.file:
+            return settings
+        has_namespace = self.namespace or settings["informer"].namespace != ApiConfig().namespace
+        try:
+            return await locate(client, settings, search=not has_namespace)
+        except NotInstalledError:
+            if required:
+                raise
+            return settings
+
+    def _api_settings(self) -> ApiConfig:
+        """Return how to reach the cluster. The other settings are loaded only if the user has given any."""
+        command = click.get_current_context(silent=True)
+        if (
+            self.file
+            or (command and command.meta.get("--set"))
+            or any(key.startswith("BEEHIVE_") for key in os.environ)
+        ):
+            api: ApiConfig = self.settings()["informer"]
+            return api
+        return ApiConfig(
+            kubeconfig=self.kubeconfig, context=self.context, namespace=self.namespace or ApiConfig().namespace
+        )
+
+    def connect(self, work: Callable[[Client], Awaitable[T]]) -> T:
+        """Connect to the cluster, run `work` with its API client and return the result."""
+        api = self._api_settings()
+
+        async def go() -> T:
+            async with reached(api) as client:
+                return await work(client)
+
+        return asyncio.run(go())
+
+    def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
+        """Run `work` with a job client and return its result."""
+        return self.connect(lambda client: work(Jobs(client)))
+
+
+def where(command: Any) -> Any:
+    """Add the cluster options to a command and pass them as its `where` parameter."""
+
+    @functools.wraps(command)
+    def with_cluster(kubeconfig: str, context: str, file: str, namespace: str, **rest: Any) -> Any:
+        if not re.fullmatch(r"[a-z0-9-]{0,63}", namespace):
+            raise click.BadParameter("a namespace has lower-case letters, digits and '-'", param_hint="--namespace")
+        return command(where=Cluster(kubeconfig, context, file, namespace), **rest)
+
+    options = (
+        click.option("--kubeconfig", default="", metavar="FILE", help="Default $KUBECONFIG or ~/.kube/config."),
+        click.option("--context", default="", metavar="NAME", help="A context in the kubeconfig."),
+        click.option("--config", "file", default="", metavar="FILE", help="Use the cloud's configuration file."),
+        click.option("-n", "--namespace", default="", metavar="NAME", help="Beehive's namespace, if it is not found."),
+    )
+    decorated: Any = with_cluster
+    for option in reversed(options):
+        decorated = option(decorated)
+    return decorated
+
+
+def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[str]:
+    """Return the job names with this prefix. On an error or timeout return none, as completion must be silent."""
+    flags = (context.params.get(name) or "" for name in Cluster._fields)
+
+    async def names(jobs: Jobs) -> list[str]:
+        async with asyncio.timeout(_COMPLETION_TIMEOUT):
+            return [reference(stored.job) for stored in await jobs.of_all_kinds()]
+
+    try:
+        return [name for name in Cluster(*flags).do(names) if name.startswith(prefix)]
+    except (BeehiveError, TimeoutError, OSError):
+        return []
+
+
+output: Decorator = click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["wide", "json", "yaml", "name"]),
+    default=None,
+    help="wide: more columns; json, yaml: the complete object; name: only the name.",
+)
+yes: Decorator = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+dry_run: Decorator = click.option("--dry-run", "dry", is_flag=True, help="Validate on the server; change nothing.")
+client_dry_run: Decorator = click.option(_CLIENT_DRY_RUN, "offline", is_flag=True, hidden=True)
+name: Decorator = click.argument("name", shell_complete=_complete)
+names: Decorator = click.argument("names", nargs=-1, required=True, metavar="NAME…", shell_complete=_complete)
+
+
+def now() -> float:
+    """Return the current time in seconds since the epoch."""
+    return Environment().now()
+
+
+def show(value: object, output: str) -> None:
+    """Print an object as JSON or YAML."""
+    click.echo(serialized(value if output == "json" else _without_managed_fields(value), output))
+
+
+def _without_managed_fields(value: object) -> object:
+    """Return an object or List without `metadata.managedFields`, which kubectl hides too."""
+    if not isinstance(value, dict):
+        return value
+    result = dict(value)
+    if isinstance(metadata := value.get("metadata"), dict):
+        result["metadata"] = {key: field for key, field in metadata.items() if key != "managedFields"}
+    if value.get("kind") == "List":
+        result["items"] = [_without_managed_fields(item) for item in value["items"]]
+    return result
+
+
+def qualified(name: str, kind: str = KIND) -> str:
+    """Return a job's name as `-o name` prints it, which kubectl accepts as an argument."""
+    return f"{kind.lower()}.{KINDS[kind].group}/{name}"
+
+
+def lines(text: Sequence[str], *, err: bool = False) -> None:
+    """Print each line, to stderr if `err` is set."""
+    for line in text:
+        click.echo(line, err=err)
+
+
+def listed(jobs: Sequence[StoredJob], output: str | None) -> None:
+    """Print the jobs as a table, with more columns for `-o wide`, or only their names."""
+    if output == "name":
+        lines([qualified(stored.job.metadata.name, stored.job.kind) for stored in jobs])
+        return
+    lines(render.listing([stored.job for stored in jobs], now(), wide=output == "wide", screen=columns()))
+
+
+def print_warnings(warnings: Sequence[str]) -> None:
+    """Print warnings to stderr as kubectl does."""
+    lines([f"Warning: {one_line(warning)}" for warning in warnings], err=True)
+
+
+def print_result(changed: StoredJob, output: str | None, dry: bool, text: str) -> None:
+    """Print the result of a change: the job if `-o` was given, otherwise a message."""
+    print_warnings(changed.warnings)
+    if output in ("json", "yaml"):
+        show(changed.raw, output)
+    elif output:
+        listed([changed], output)
+    else:
+        click.echo("The API server would accept it. Nothing was changed." if dry else text)
+
+
+def confirmed(question: str) -> bool:
+    """Ask for confirmation. Return False without asking if stdin is not a terminal."""
+    if not sys.stdin.isatty():
+        click.echo("Nothing was changed, because there is no terminal to confirm on. Add --yes to proceed.", err=True)
+        return False
+    if not click.confirm(question, err=True):
+        click.echo("Nothing was changed.", err=True)
+        return False
+    return True
+
+
+def print_attention(where: Cluster, *uids: str) -> None:
+    """Say why the objects with these UIDs need a person, if they do."""
+    from beehive_cli.display import attention  # noqa: PLC0415 - as above
+    from beehive_cli.status import cluster_state  # noqa: PLC0415 - as above
+    from modules.rules.attention import Objects, find_problems  # noqa: PLC0415 - only `describe` judges the cluster
+
+    async def read(client: Client) -> Objects:
+        try:
+            settings = await where.installation(client)
+        except RejectedError:  # There are several installations, and no object's problem depends on which is meant.
+            settings = where.settings()
+        objects, _ = await cluster_state.read_cluster(client, settings, now())
+        return objects
+
+    problems = find_problems(where.connect(read), now())
+    if paragraph := attention.described(problems, uids, now(), columns()):
+        lines(paragraph)

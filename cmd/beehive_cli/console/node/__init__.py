@@ -1,1 +1,0 @@
-"""The logic of `beehive node`, which shows the fleet's inventory."""

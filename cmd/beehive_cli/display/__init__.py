@@ -1,0 +1,1 @@
+"""What the commands share for printing: tables, times, problems and waits."""

@@ -1,0 +1,24 @@
+"""The lines with which `describe` says that an object needs a person."""
+
+from collections.abc import Iterable
+
+from beehive_cli.display.formatting import format_duration, relative, wrapped
+from modules.rules.attention import Problem
+from modules.rules.attention.model import STATED
+
+
+def sentence(problem: Problem, now: float) -> str:
+    """Say what is wrong, for how long, why, and what to do."""
+    age = f" ({format_duration(max(0.0, now - problem.since))})" if problem.since else ""
+    return "; ".join(filter(None, (f"{problem.title}{age}: {relative(problem.cause, now)}", problem.remedy)))
+
+
+def described(problems: Iterable[Problem], uids: Iterable[str], now: float, screen: int | None) -> list[str]:
+    """Return a paragraph for the problems of the objects with these UIDs, or nothing if they have none.
+
+    What the status states is left out, because the description begins with it.
+    """
+    wanted = set(uids)
+    own = (problem for problem in problems if problem.uid in wanted and problem.topic not in STATED)
+    lines = [f"Needs attention: {sentence(problem, now)}" for problem in own]
+    return ["", *wrapped(lines, screen)] if lines else []

@@ -1,0 +1,1 @@
+"""`beehive edge doctor`: the checks of a host, which need no running agent."""

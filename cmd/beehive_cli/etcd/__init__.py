@@ -1,0 +1,1 @@
+"""`beehive etcd`, which shows the members and asks their observers for changes."""

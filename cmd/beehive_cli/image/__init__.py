@@ -1,0 +1,1 @@
+"""`beehive image`, which publishes a release as an image, and computes deltas."""

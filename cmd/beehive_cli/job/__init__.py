@@ -1,0 +1,1 @@
+"""`beehive job`, which creates, shows and changes jobs of every kind."""

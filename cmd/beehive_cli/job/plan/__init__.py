@@ -1,0 +1,1 @@
+"""`beehive job plan`, which previews a job with the controller's own rules."""

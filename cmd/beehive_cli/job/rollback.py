@@ -1,0 +1,188 @@
+"""`beehive job rollback`: build the job that undoes another job. No I/O is performed."""
+
+import statistics
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from beehive.api.nodes.inventory import history_of
+from beehive.api.nodes.node import Node
+from beehive.api.objects.kind_specs import ConfigUpdate, work_of
+from beehive.api.objects.kinds import kind_of, reference
+from beehive.api.objects.noderollout import owner_of
+from beehive.api.objects.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.validation.job_rules import printable
+from beehive.api.values.limits import MAX_JOB_NAME_LENGTH
+from beehive.api.values.version import is_version_for, same
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.job.build import Manifest
+from beehive_cli.job.explain import ended
+from modules.rules.kubeadm import NO_WAY_BACK, upgrades_control_plane
+from modules.taskmanager import codes
+
+DATA_WARNING = (
+    "Each host also restores the configuration and data of its backup, so the service loses what it has stored since "
+    "the upgrade. Settings from configuration updates are kept if the old version works with them."
+)
+KEPT_DATA_NOTE = (
+    "Each host restores the program, its unit and its configuration, and keeps its data. If the old version does not "
+    "run on that data, the host returns to the version and the data that it has now."
+)
+_INHERITED = (
+    "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",
+    "target", "allowQuorumLoss", "disruptionBudget",
+)  # fmt: skip
+"""The spec fields that a rollback takes over from the job that it undoes. It neither waits for a window nor drains,
+because a broken node must be repaired now and may be unable to stop its Pods.
+"""
+_SUFFIX = "-rollback-"
+_GENERATED_LENGTH = 5
+
+
+class Selection(NamedTuple):
+    """The nodes of a rollback."""
+
+    versions: dict[str, str]
+    """By node, the version to return to."""
+    omitted: dict[str, str]
+    """By node that the job upgraded, why it is left out."""
+
+
+def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] = ()) -> Selection:
+    """Select the named nodes, or by default all that the job upgraded.
+
+    A node that timed out may have been upgraded, so it can be named. Raise RejectedError if the job can still start
+    nodes, if a named node cannot be rolled back, or if there is nothing to roll back.
+    """
+    job_name = reference(job)
+    work = work_of(job.spec)
+    if work and not isinstance(work, ConfigUpdate):
+        raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
+    if work and job.spec.rollback:
+        raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
+    if not (ended(job) or job.spec.suspend or job.spec.abort):
+        rollout = owner_of(job.metadata)
+        stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
+        raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
+    entries = {entry.node_name: entry for entry in job.status.node_status or ()}
+    selection = Selection({}, {})
+    upgraded = [name for name, entry in entries.items() if _was_upgraded(entry)]
+    for name in names or upgraded:
+        version, problem = _previous_version(job, entries.get(name), nodes.get(name))
+        if not problem:
+            selection.versions[name] = version
+        elif names:
+            raise RejectedError(f"Node {printable(name)} cannot be rolled back: {problem}.")
+        else:
+            selection.omitted[name] = problem
+    if not selection.versions:
+        raise RejectedError("\n".join((f"Job {job_name} has no node to roll back.", *_omissions(selection))))
+    return selection
+
+
+def _was_upgraded(entry: NodeEntry) -> bool:
+    return entry.phase == SUCCESSFUL or entry.reason_code == codes.NODE_UNHEALTHY
+
+
+def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node | None) -> tuple[str, str]:
+    """Return the version that the job replaced on the node, and why the node cannot return to it.
+
+    Exactly one of the two strings is empty.
+    """
+    if entry is None:
+        return "", f"it is not in job {job.metadata.name}"
+    if not _was_upgraded(entry) and entry.phase != UNKNOWN:
+        return "", f"job {job.metadata.name} has not {kind_of(job).done} it ({entry.reason_code or entry.phase})"
+    if node is None:
+        return "", "its Node no longer exists"
+    if upgrades_control_plane(job.spec, node):
+        return "", NO_WAY_BACK
+    if work_of(job.spec):
+        return "the previous configuration", ""
+    installed = job.spec.version_for(entry.node_name)
+    history = history_of(node, job.spec.target)
+    replaced_versions = [old for old, new in history if same(new, installed)]
+    # If the Node's history shows this job's upgrade and then another change, a rollback would undo that one too.
+    if replaced_versions and entry.phase == SUCCESSFUL:
+        _, latest = history[-1]
+        if not same(latest, installed):
+            return "", f"it has changed to {codes.clean_version(latest)} since"
+    version = entry.historic_version or (
+        replaced_versions[-1] if replaced_versions else ""
+    )  # a very large job may lack the field
+    return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
+
+
+def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
+    """Return the manifest of the rollback job.
+
+    Its `version` is the one that most nodes return to, so `nodeVersions` needs to list only the other nodes.
+    """
+    kind = kind_of(job)
+    work = work_of(job.spec)
+    fields = msgspec.to_builtins(job.spec)
+    inherited = {key: value for key, value in fields.items() if key in _INHERITED}
+    rollback: dict[str, Any] = {"job": job.metadata.name}
+    change: dict[str, Any]
+    if isinstance(work, ConfigUpdate):
+        change = {"updateFields": work.update_fields}
+    else:
+        most_common = statistics.mode(selection.versions.values())
+        change = {"version": most_common}
+        if others := {node: version for node, version in selection.versions.items() if version != most_common}:
+            rollback["nodeVersions"] = others
+    spec = {**change, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
+    stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")
+    metadata = {"name": name} if name else {"generateName": f"{stem}{_SUFFIX}"}
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
+
+
+def manifests_keeping_data(
+    job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]
+) -> list[Manifest]:
+    """Return the jobs of a rollback that keeps the data, one for each version.
+
+    Releases up to 0.5.0 take such a job for a downgrade, so it must be a correct one for all of its nodes.
+    """
+    if work_of(job.spec):  # The rollback of a configuration update never touches the data.
+        return [manifest(job, selection, name, overrides)]
+    groups = _grouped(selection.versions)
+    manifests = []
+    for number, (version, nodes) in enumerate(groups.items(), 1):
+        job_name = f"{name}-{number}" if name and len(groups) > 1 else name
+        ordinary = manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
+        spec = ordinary["spec"]
+        # An older cloud ignores `rollbackKeepingData`, so the two flags that a rollback implies are set explicitly.
+        spec.update(rollbackKeepingData=spec.pop("rollback"), allowDowngrade=True, allowNotReady=True)
+        manifests.append(ordinary)
+    return manifests
+
+
+def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int, *, keeps_data: bool = False) -> list[str]:
+    """Describe what the rollback will do, including its effect on the hosts' data."""
+    count = codes.nodes(len(selection.versions))
+    versions = _grouped(selection.versions)
+    pace = f"{concurrency:,} at a time"
+    if keeps_data and len(versions) > 1:
+        pace = f"in one job for each version, each of which takes {pace}"
+    effect = KEPT_DATA_NOTE if keeps_data else DATA_WARNING
+    return [
+        f"Rolling back job {job.metadata.name} restores the local backup of {count}, {pace}.",
+        *(f"  To {version}: {some(names)}" for version, names in versions.items()),
+        *_omissions(selection),
+        "Each host keeps its program and its data." if work_of(job.spec) else effect,
+    ]
+
+
+def _omissions(selection: Selection) -> list[str]:
+    return [f"  Left out, because {why}: {some(names)}" for why, names in _grouped(selection.omitted).items()]
+
+
+def _grouped(values: Mapping[str, str]) -> dict[str, list[str]]:
+    groups = defaultdict(list)
+    for name, value in values.items():
+        groups[value].append(name)
+    return groups

@@ -1,0 +1,1 @@
+"""`beehive node`, which shows the fleet's inventory."""

@@ -1,0 +1,41 @@
+"""Read the Nodes and jobs that `beehive node` and `beehive ca retire` show, and patch a Node."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from beehive.api.nodes.node import Node
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.errors import RejectedError
+from beehive_cli.cluster.resource import Patch, Resource, decoded, list_items, path_of
+from beehive_cli.job.client import NODE_KIND, Jobs
+from beehive_cli.job.errors import error_for
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import is_missing, succeeded
+
+_PAGE = 2000
+
+
+async def list_nodes(client: Client, selector: str = "") -> list[Node]:
+    """List the Nodes that match the label selector, in order of name. The API server evaluates the selector."""
+    return await list_items(client, NODE_KIND, Node, page_size=_PAGE, selector=selector)
+
+
+async def get_node(client: Client, name: str) -> Node:
+    """Read one Node. Raise RejectedError if it does not exist."""
+    reply = await client.get(path_of(NODE_KIND, name))
+    if is_missing(reply):
+        raise RejectedError(f"There is no Node {name}. To list the nodes, run: beehive node list")
+    if not succeeded(reply):
+        raise error_for(reply, "get", name, client.where)
+    return decoded(reply.body, Node, NODE_KIND)
+
+
+async def change_node(client: Client, name: str, patch: Callable[[Node], Patch], *, dry: bool) -> Node:
+    """Apply the merge patch that `patch` returns for the current Node."""
+    return (await Resource(client, NODE_KIND, msgspec.json.Decoder(Node).decode).change(name, patch, dry=dry)).object
+
+
+async def list_jobs(client: Client) -> tuple[NodeUpgradeJob, ...]:
+    """List the jobs of all kinds."""
+    return tuple(stored.job for stored in await Jobs(client).of_all_kinds())

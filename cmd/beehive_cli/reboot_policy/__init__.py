@@ -1,0 +1,1 @@
+"""`beehive reboot-policy`, which shows, suspends and resumes the policies."""

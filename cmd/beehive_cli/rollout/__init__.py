@@ -1,0 +1,1 @@
+"""`beehive rollout`, which creates, shows and changes NodeRollouts."""

@@ -1,0 +1,282 @@
+"""The patches that `beehive rollout` commands make, and the summaries shown before confirmation.
+
+Only set, suspend and resume edit the spec. The other requests are annotations, so that a GitOps tool can own the spec.
+
+A *revision* is one release on its way through the stages, and an *attempt* is one try of it. A rollout is *held* if it
+was restored from a backup, and then starts no node until an operator resumes, retries or undoes it.
+"""
+
+from collections import defaultdict
+
+import msgspec
+from msgspec.structs import replace
+
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.validation.job_rules import printable
+from beehive.api.validation.rollout_rules import stored_problems, unlimited_stages
+from beehive.api.values.version import normalised, same
+from beehive.api.values.version_range import is_later
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.cluster.resource import Patch
+from beehive_cli.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
+from beehive_cli.rollout.client import invalid
+from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
+from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
+from modules.rules.kubeadm import KUBERNETES_TARGET
+from modules.taskmanager.codes import clean_version, nodes, one_line
+
+
+def suspend(rollout: NodeRollout) -> Patch:
+    """Return the patch that suspends the rollout."""
+    return {} if rollout.spec.suspend else {"spec": {"suspend": True}}
+
+
+def resume(rollout: NodeRollout) -> Patch:
+    """Return the patch that resumes the rollout, and releases it if it is a restored copy."""
+    patch: Patch = {"spec": {"suspend": False}} if rollout.spec.suspend else {}
+    return patch | _annotated(rollout, {}, release=True)
+
+
+def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_downgrade: bool) -> Patch:
+    """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
+    template = rollout.spec.template
+    name = rollout.metadata.name
+    reached = api.wanted_version(rollout)
+    if rollout.status.failure and rollout.status.releases:  # A release that has failed is no floor.
+        reached = (rollout.status.releases.proved or (version,))[-1]
+    if rollout.spec.follow and is_later(reached, version):
+        raise RejectedError(
+            f"Rollout {name} follows releases, and has reached {reached}. "
+            f"To go back, run `beehive rollout undo {name}`, or remove spec.follow first."
+        )
+    changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}
+    if image and image != template.image:
+        changes["image"] = image
+    if changes and template.image_digest_gatter and template.image_digest_gatter.by_architecture():
+        raise RejectedError(
+            f"Rollout {name} pins the digests of {template.version}, which no other release has. "
+            f"Change them together with the version: kubectl edit noderollout {name}"
+        )
+    if allow_downgrade and not template.allow_downgrade:
+        changes["allowDowngrade"] = True
+    return {"spec": {"template": changes}} if changes else {}
+
+
+def with_release(rollout: NodeRollout, patch: Patch) -> NodeRollout:
+    """Return the rollout as the patch of `set_release` leaves it. Raise RejectedError if it is then invalid."""
+    template = msgspec.to_builtins(rollout.spec.template) | patch.get("spec", {}).get("template", {})
+    spec = replace(rollout.spec, template=msgspec.convert(template, NodeUpgradeJobSpec))
+    if problems := stored_problems(rollout.metadata.name, spec):
+        raise invalid(rollout.metadata.name, problems)
+    return replace(rollout, spec=spec)
+
+
+def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Patch:
+    """Return the patch that approves a stage of the current revision, which must be `revision` if that is given."""
+    _must_be_current(rollout, revision)
+    name = rollout.metadata.name
+    status = rollout.status
+    manual = [listed.name for listed in rollout.spec.all_stages() if listed.approval == api.MANUAL]
+    if stage not in manual:
+        choice = f"These do: {', '.join(manual)}." if manual else "None of its stages has approval: Manual."
+        raise RejectedError(f"Rollout {name} has no stage {printable(stage)} that needs an approval. {choice}")
+    if status.failure is not None:
+        raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
+    return _annotated(rollout, {api.APPROVAL_PREFIX + stage: status.revision_hash})
+
+
+def promote(rollout: NodeRollout, revision: int | None = None, *, full: bool = False) -> Patch:
+    """Return the patch that ends the current soak or, with `full`, skips all remaining soaks and approvals."""
+    _must_be_current(rollout, revision)
+    name = rollout.metadata.name
+    status = rollout.status
+    if status.failure is not None:
+        raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
+    if not status.stage:
+        raise RejectedError(f"Rollout {name} has nothing to promote: all of its stages have passed.")
+    if api.is_promoted(rollout, status, api.ALL_STAGES):
+        return {}
+    if not full:
+        _must_have_soak_left(rollout)
+    return _annotated(rollout, {api.PROMOTE: api.promotion_value(status, api.ALL_STAGES if full else status.stage)})
+
+
+def promote_as_shown(shown: NodeRollout, rollout: NodeRollout, *, full: bool) -> Patch:
+    """Like `promote`, but raise RejectedError if the rollout has moved on since the operator was shown it."""
+    patch = promote(rollout, shown.status.revision, full=full)
+    if not full and rollout.status.stage != shown.status.stage:
+        raise RejectedError(f"Stage {shown.status.stage} is no longer the current one. Nothing was changed.")
+    return patch
+
+
+def _must_have_soak_left(rollout: NodeRollout) -> None:
+    name = rollout.metadata.name
+    status = rollout.status
+    if status.phase == api.AWAITING_APPROVAL:
+        raise RejectedError(
+            f"Stage {status.stage} has ended its soak. To continue, run: beehive rollout approve {name} {status.stage}"
+        )
+    if not any(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == status.stage):
+        raise RejectedError(
+            f"Stage {status.stage} has no soak. To skip the remaining soaks and approvals, run: "
+            f"beehive rollout promote {name} --full"
+        )
+
+
+def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
+    """Describe the effect of a promotion. Raise RejectedError as `promote` does."""
+    promote(rollout, full=full)
+    status = rollout.status
+    effect = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
+    return [
+        f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)} will {effect}. "
+        f"{nodes(status.pending)} have yet to get the version.",
+        "Checks, the hosts' health, windows and budgets still apply, and a failure cancels the promotion.",
+    ]
+
+
+def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
+    """Return the patch that starts a new attempt. Raise RejectedError if there is nothing to retry."""
+    _must_be_current(rollout, revision)
+    name = rollout.metadata.name
+    status = rollout.status
+    if status.phase == api.ROLLING_BACK:
+        raise RejectedError(f"Rollout {name} is rolling back. Wait for that with: beehive rollout watch {name}")
+    has_nodes_left = status.failed or status.skipped or status.reason == RolloutReason.NO_NODE_UPGRADED
+    if status.failure is None and not has_nodes_left:
+        raise RejectedError(f"Rollout {name} has nothing to retry: it has not failed, and neither has any node.")
+    return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
+
+
+def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
+    """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some.
+
+    The first undo of a revision is always possible. If a rollback has already begun, whether automatically or by an
+    undo, the request is a repetition, and its value ends in `AGAIN`. A repetition is refused in two cases:
+
+    * The rollback is still running.
+    * The rollback has returned all nodes, and an undo would not return any others.
+    """
+    # A stage without a limit makes a rollout invalid, but the controller can still roll its nodes back.
+    has_only_stage_errors = bool(unlimited_stages(rollout.spec)) and not stored_problems(
+        rollout.metadata.name, rollout.spec
+    )
+    _must_be_current(rollout, revision, may_be_invalid=has_only_stage_errors)
+    name = rollout.metadata.name
+    status = rollout.status
+    failure = status.failure
+    has_begun_rollback = failure is not None and failure.returns_nodes
+    # After an automatic rollback, an undo still returns the nodes of an earlier revision that was abandoned.
+    has_abandoned_nodes = failure is not None and not failure.undone and status.abandoned is not None
+    has_nothing_left = status.phase == api.ROLLED_BACK and not has_abandoned_nodes
+    if has_begun_rollback and (status.phase == api.ROLLING_BACK or has_nothing_left):
+        raise RejectedError(
+            f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
+        )
+
+    key, other_key = (api.UNDO_KEEPING_DATA, api.UNDO) if keeps_data else (api.UNDO, api.UNDO_KEEPING_DATA)
+    patch = _annotated(
+        rollout, {key: api.request_value(status) + (api.AGAIN if has_begun_rollback else "")}, release=True
+    )
+    if other_key in (rollout.metadata.annotations or {}):  # The controller may not have acted on it yet.
+        patch["metadata"]["annotations"][other_key] = None
+    return patch
+
+
+def would_retry(rollout: NodeRollout) -> list[str]:
+    """Describe the effect of a retry. Raise RejectedError as `retry` does."""
+    retry(rollout)
+    status = rollout.status
+    start = f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)}"
+    changed = (
+        f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
+    )
+    hand_changes = [f"{changed} To keep one back, run: beehive node hold NODE"] if status.changed_by_hand else []
+    if status.failure is None:
+        return [
+            f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.",
+            *hand_changes,
+        ]
+    # After a rollback, the earlier stages have lost the version too, so the retry begins with the first stage.
+    resumed = rollout.spec.all_stages()[0].name if status.failure.returns_nodes else status.failure.stage
+    return [
+        f"{start} stopped: {status.failure.message}.",
+        f"It will continue with {resumed}, and retry the failed nodes.",
+        *hand_changes,
+    ]
+
+
+def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
+    """Describe the effect of an undo. Raise RejectedError as `undo` does."""
+    rollout = snapshot.rollout
+    undo(rollout)
+    returning: dict[str, list[str]] = defaultdict(list)
+    left_out: dict[str, list[str]] = defaultdict(list)
+    for node, version in find_returning(snapshot, is_undo=True).items():
+        obstacle = find_lasting_obstacle(snapshot, node, version)
+        if obstacle:
+            left_out[one_line(obstacle)].append(node)
+        else:
+            returning[clean_version(version)].append(node)
+    # The nodes in progress count too, because they finish their upgrade and are then rolled back.
+    count = len({*snapshot.find(IN_PROGRESS), *(node for names in returning.values() for node in names)})
+    return [
+        f"Revision {rollout.status.revision} of rollout {rollout.metadata.name} will stop. Once the nodes in progress "
+        f"have finished, it restores the backups of {nodes(count)}, last first.",
+        *(f"  To {version}: {some(names)}" for version, names in returning.items()),
+        *(f"  Left out: {some(names)}: {why}" for why, names in left_out.items()),
+        KEPT_DATA_NOTE if keeps_data else DATA_WARNING,
+    ]
+
+
+def would_delete(rollout: NodeRollout) -> list[str]:
+    """Describe the effect of deleting the rollout."""
+    status = rollout.status
+    name = rollout.metadata.name
+    return [
+        f"Rollout {name} to {api.wanted_version(rollout)} will be deleted with its jobs.",
+        "Each node keeps its version.",
+        f"{nodes(status.pending)} will not be started, and {nodes(status.in_progress)} in progress will stop, "
+        "unless they have begun to replace their program.",
+        f"To return the nodes to their previous version first, run: beehive rollout undo {name}",
+    ]
+
+
+def advice(rollout: NodeRollout) -> str:
+    """Say what the operator can do about a rollout that has stopped, or return an empty string."""
+    name = rollout.metadata.name
+    status = rollout.status
+    if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
+        command = undo_command(rollout, status.failure)
+        return f"An offline node goes back by itself when it returns. For any other, fix the cause and run: {command}"
+    retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
+    if status.phase == api.FAILED and rollout.spec.template.target != KUBERNETES_TARGET:
+        return f"Upgraded nodes keep the release until you run `beehive rollout undo {name}`. {retry_advice}"
+    return retry_advice if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
+
+
+def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_invalid: bool = False) -> None:
+    """Raise RejectedError unless the rollout is valid, has started its current template, and is at `revision`."""
+    name = rollout.metadata.name
+    if rollout.status.phase == api.INVALID and not may_be_invalid:
+        raise RejectedError(f"Rollout {name} is invalid: {rollout.status.waiting}")
+    if api.is_revised(rollout):
+        raise RejectedError(
+            f"Beehive has not started the current template of rollout {name} yet. Try again in a moment, "
+            "and check that its cloud side is running."
+        )
+    if revision not in (None, rollout.status.revision):
+        raise RejectedError(
+            f"Rollout {name} is at revision {rollout.status.revision}, not {revision}. Nothing was changed."
+        )
+
+
+def _annotated(rollout: NodeRollout, annotations: dict[str, str], *, release: bool = False) -> Patch:
+    """Return the patch that sets these annotations. With `release`, it also ends the hold of a restored copy."""
+    if release and rollout.status.is_auto_suspended:
+        annotations = {**annotations, api.RESUMED: rollout.metadata.uid}
+    return {"metadata": {"annotations": annotations}} if annotations else {}

@@ -1,0 +1,371 @@
+"""`beehive rollout …`: the operator commands for NodeRollouts, also run as `kubectl beehive rollout …`."""
+
+import asyncio
+import functools
+from typing import Any
+
+import click
+
+from beehive.api.objects.noderollout import PASSED, RESUMED, NodeRollout, wanted_version
+from beehive.api.validation.rollout_rules import rollout_warnings
+from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli.cluster.list_options import ListOptions, list_options, show_each, watch_objects
+from beehive_cli.cluster.list_watch import Update
+from beehive_cli.cluster.options import (
+    Cluster,
+    JobCommand,
+    client_dry_run,
+    confirmed,
+    dry_run,
+    lines,
+    now,
+    output,
+    print_attention,
+    print_warnings,
+    show,
+    where,
+    yes,
+)
+from beehive_cli.cluster.verbs import GroupWithSynonyms
+from beehive_cli.display.formatting import columns, wrapped
+from beehive_cli.job.spec_options import duration
+from beehive_cli.rollout import actions, build, check_options, render
+from beehive_cli.rollout import plan as rollout_plan
+from beehive_cli.rollout.client import Rollouts, StoredRollout
+from beehive_cli.rollout.options import do, manifest_of, name, print_result, printed, spec_options
+from modules.clients.kube.client import Client
+from modules.rollout.plan.jobs import owned_jobs
+
+
+@click.group(
+    cls=GroupWithSynonyms,
+    synonyms={"pause": "suspend", "status": "watch", "rollback": "undo"},
+    advice={
+        "abort": "To start no further node, run: beehive rollout suspend NAME. "
+        "To also roll back the upgraded nodes, run: beehive rollout undo NAME",
+        "history": "For a rollout's revisions and their jobs, run: beehive rollout describe NAME --all",
+        "restart": "To try the failed nodes again, run: beehive rollout retry NAME",
+    },
+)
+def rollout() -> None:
+    """Bring nodes to a version in stages, and keep them there."""
+
+
+rollout.command_class = JobCommand
+
+
+async def _read(rollouts: Rollouts) -> rollout_plan.Cluster:
+    stored_rollouts = await rollouts.all()
+    jobs, nodes = await asyncio.gather(rollouts.jobs.all(), rollouts.jobs.nodes())
+    return rollout_plan.Cluster([stored.rollout for stored in stored_rollouts], [stored.job for stored in jobs], nodes)
+
+
+def _stored(where: Cluster, name: str) -> NodeRollout:
+    return do(where, lambda rollouts: rollouts.get(name)).rollout
+
+
+# ---- read-only commands ---------------------------------------------------------------------------------------------
+
+
+@rollout.command("list")
+@where
+@output
+@list_options()
+def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
+    """List the rollouts."""
+    if options.watch:
+        where.connect(lambda client: _watch_list(client, options, output))
+        return
+    stored_rollouts = do(where, lambda rollouts: rollouts.all(options.selector))
+    if output in ("json", "yaml"):
+        show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in stored_rollouts]}, output)
+    elif stored_rollouts or output == "name":
+        _print_list(stored_rollouts, options, output)
+    else:
+        click.echo("No rollout has these labels." if options.selector else render.EMPTY, err=True)
+
+
+async def _watch_list(client: Client, options: ListOptions, output: str | None) -> None:
+    resource = Rollouts(client).resource
+
+    def print_updates(updates: list[Update]) -> None:
+        _print_list([StoredRollout(*resource.decode(update.body)) for update in updates], options, output)
+
+    await watch_objects(client, {resource.kind: options.selector}, print_updates)
+
+
+def _print_list(rollouts: list[StoredRollout], options: ListOptions, output: str | None) -> None:
+    if output in ("json", "yaml"):
+        show_each((item.raw for item in rollouts), output)
+    elif output == "name":
+        printed(rollouts, output)
+    else:
+        rows = render.list_rows([item.rollout for item in rollouts], now(), wide=output == "wide")
+        options.print_rows(rows, gap=2 if columns() else 3)
+
+
+@rollout.command()
+@name
+@where
+@output
+def get(name: str, output: str | None, where: Cluster) -> None:
+    """Print one rollout as a table row, or in full with -o json or yaml."""
+    print_result(do(where, lambda rollouts: rollouts.get(name)), output or "table", False, "")
+
+
+@rollout.command()
+@name
+@where
+@output
+@click.option("--all", "everything", is_flag=True, help="List all of its jobs, as -o wide does.")
+def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
+    """Show a rollout's stages and jobs, what it is waiting for, and what to do."""
+    stored = do(where, lambda rollouts: rollouts.get(name))
+    if output and output != "wide":
+        print_result(stored, output, False, "")
+        return
+    owned = owned_jobs(stored.rollout, (item.job for item in where.do(lambda jobs: jobs.all())))
+    jobs = [item.job for item in owned]
+    wide = everything or output == "wide"
+    lines(render.described(stored.rollout, jobs, now(), everything=wide, screen=columns()))
+    print_attention(where, stored.rollout.metadata.uid)
+
+
+@rollout.command()
+@name
+@where
+@click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
+def watch(name: str, timeout: float | None, where: Cluster) -> int:
+    """Watch a rollout until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
+    from beehive_cli.rollout import watch as rollout_watch  # noqa: PLC0415 - only the live view needs rich
+
+    return EXIT_OK if do(where, lambda rollouts: rollout_watch.watch(rollouts, name, timeout)) else EXIT_FAILED
+
+
+@spec_options
+@rollout.command()
+@click.argument("name", default="")
+@where
+@click.option("-o", "--output", type=click.Choice(["wide", "json", "yaml"]), help="wide, json, yaml: name all nodes.")
+@check_options.prometheus
+def plan(name: str, output: str | None, prometheus: str, where: Cluster, **flags: Any) -> None:
+    """Show which nodes each stage would take, without changing anything.
+
+    With only a NAME, it shows what is left of that rollout. With a spec for an existing name, it previews the edit.
+    """
+    manifest = manifest_of(name, flags, required=not name)
+    wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
+    expected = rollout_plan.preview(wanted, do(where, _read), now())
+    checks = check_options.run(wanted.spec, where, prometheus)
+    if output in ("json", "yaml"):
+        show(check_options.added_to(rollout_plan.plain(expected), checks), output)
+    else:
+        lines(rollout_plan.lines(expected, everything=bool(output), screen=columns()))
+        lines([*check_options.lines(checks), "Nothing was changed."])
+
+
+# ---- commands that change rollouts ----------------------------------------------------------------------------------
+
+
+@spec_options
+@rollout.command()
+@click.argument("name", default="")
+@where
+@yes
+@dry_run
+@client_dry_run
+@output
+def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, where: Cluster, **flags: Any) -> int:
+    """Create a rollout, after showing which nodes each stage will take.
+
+    With --dry-run=client, it validates the rollout without a cluster and prints its manifest.
+    """
+    manifest = manifest_of(name, flags, required=True)
+    wanted = build.rollout_of(manifest)
+    if offline:
+        print_warnings(rollout_warnings(wanted.spec))
+        show(manifest, "json" if output == "json" else "yaml")
+        return EXIT_OK
+    if not yes and not dry:
+        # The dry run reports what the API server would reject, before the operator is asked.
+        do(where, lambda rollouts: rollouts.create(manifest, dry=True))
+        lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
+        if not confirmed("Create it?"):
+            return EXIT_USAGE
+    created = do(where, lambda rollouts: rollouts.create(manifest, dry=dry))
+    print_result(created, output, dry, f"Created rollout {wanted.metadata.name}. {_follow(created)}")
+    return EXIT_OK
+
+
+@rollout.command("set")
+@name
+@click.option("--version", required=True, metavar="VERSION", help="The version to bring the nodes to.")
+@click.option("--image", metavar="REPOSITORY", help="The image repository; default as before.")
+@click.option("--allow-downgrade", is_flag=True, help="Also downgrade nodes that did not have this version before.")
+@where
+@yes
+@dry_run
+@output
+def set_(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **release: Any) -> int:
+    """Set a rollout's version, after showing which nodes each stage will take. This starts a new revision.
+
+    If Git owns the rollout, change the version there instead.
+    """
+    stored = _stored(where, name)
+    patch = actions.set_release(stored, **release)
+    wanted = actions.with_release(stored, patch)
+    if patch and not yes and not dry:
+        lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
+        if not confirmed("Set it?"):
+            return EXIT_USAGE
+    changed = do(
+        where, lambda rollouts: rollouts.change(name, lambda current: actions.set_release(current, **release), dry=dry)
+    )
+    state = f"is set to {wanted.spec.template.version}" if patch else "has this release already"
+    print_result(changed, output, dry, f"Rollout {name} {state}. {_follow(changed)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@where
+@yes
+@dry_run
+def delete(name: str, yes: bool, dry: bool, where: Cluster) -> int:
+    """Delete a rollout and its jobs. Each node keeps its version."""
+    stored = _stored(where, name)
+    if not yes and not dry:
+        lines([*wrapped(actions.would_delete(stored), columns())], err=True)
+        if not confirmed("Delete it?"):
+            return EXIT_USAGE
+    do(where, lambda rollouts: rollouts.delete(stored, dry=dry))
+    click.echo(f"{'Would delete' if dry else 'Deleted'} rollout {name}.")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@click.argument("stage")
+@click.option("--revision", type=int, metavar="N", help="Approve only if this is the current revision.")
+@where
+@dry_run
+@output
+def approve(name: str, stage: str, revision: int | None, dry: bool, output: str | None, where: Cluster) -> None:
+    """Let a stage with manual approval pass, in the current revision. Its soak and its checks still apply."""
+    changed = do(
+        where, lambda all_: all_.change(name, lambda current: actions.approve(current, stage, revision), dry=dry)
+    )
+    status = changed.rollout.status
+    version = wanted_version(changed.rollout)
+    passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
+    more = "It has passed already." if passed else _follow(changed)
+    print_result(changed, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")
+
+
+@rollout.command()
+@name
+@click.option("--full", is_flag=True, help="Skip all remaining soaks and approvals of this revision.")
+@click.option("--revision", type=int, metavar="N", help="Promote only if this is the current revision.")
+@where
+@yes
+@dry_run
+@output
+def promote(
+    name: str, full: bool, revision: int | None, yes: bool, dry: bool, output: str | None, where: Cluster
+) -> int:
+    """End the current soak. Checks, the hosts' health, windows and budgets still apply."""
+    shown = do(where, lambda rollouts: rollouts.get_current(name)).rollout
+    # The patch is discarded. This call raises before the question is asked if the rollout cannot be promoted.
+    actions.promote(shown, revision, full=full)
+    if not yes and not dry:
+        lines([*wrapped(actions.would_promote(shown, full=full), columns())], err=True)
+        if not confirmed("Promote it?"):
+            return EXIT_USAGE
+    patch = functools.partial(actions.promote_as_shown, shown, full=full)
+    changed = do(where, lambda rollouts: rollouts.change(name, patch, dry=dry))
+    effect = (
+        f"Rollout {name} skips its remaining soaks and approvals"
+        if full
+        else f"Stage {shown.status.stage} ends its soak"
+    )
+    print_result(changed, output, dry, f"{effect} in revision {shown.status.revision}. {_follow(changed)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@where
+@dry_run
+@output
+def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Pause a rollout. No further node starts, and nodes in progress finish."""
+    changed = do(where, lambda rollouts: rollouts.change(name, actions.suspend, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is suspended. To continue, run: beehive rollout resume {name}")
+
+
+@rollout.command()
+@name
+@where
+@dry_run
+@output
+def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Resume a suspended rollout, or release a restored one."""
+    changed = do(where, lambda rollouts: rollouts.change(name, actions.resume, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is resumed. {_follow(changed)}")
+
+
+@rollout.command()
+@name
+@where
+@yes
+@dry_run
+@output
+def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Continue a rollout that has stopped, and try again the nodes that failed or were changed by hand."""
+    revision = None
+    if not yes and not dry:
+        stored = _stored(where, name)
+        revision = stored.status.revision
+        lines([*wrapped(actions.would_retry(stored), columns())], err=True)
+        if not confirmed("Retry it?"):
+            return EXIT_USAGE
+    changed = do(
+        where, lambda rollouts: rollouts.change(name, lambda current: actions.retry(current, revision), dry=dry)
+    )
+    print_result(changed, output, dry, f"Rollout {name} is being retried. {_follow(changed)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@click.option("--keep-data", is_flag=True, help="Restore the program and its configuration, but not its data.")
+@where
+@yes
+@dry_run
+@output
+def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Stop the current revision, and restore the backups from before the releases that did not complete."""
+    revision = None
+    if not yes and not dry:
+        stored = _stored(where, name)
+        revision = stored.status.revision
+        # The patch is discarded. This call raises for an invalid rollout, of which no snapshot can be made.
+        actions.undo(stored)
+        snapshot = rollout_plan.snapshot_of(stored, do(where, _read), now())
+        lines([*wrapped(actions.would_undo(snapshot, keeps_data=keep_data), columns())], err=True)
+        if not confirmed("Undo it?"):
+            return EXIT_USAGE
+    patch_of = functools.partial(actions.undo, revision=revision, keeps_data=keep_data)
+    changed = do(where, lambda rollouts: rollouts.change(name, patch_of, dry=dry))
+    print_result(changed, output, dry, f"Rollout {name} is being undone. {_follow(changed)}")
+    return EXIT_OK
+
+
+def _follow(stored: StoredRollout) -> str:
+    """Return the sentence that suggests the next command: `resume` if the rollout is paused, and otherwise `watch`."""
+    name = stored.rollout.metadata.name
+    # A restored copy is held. With the annotation, it has just been released, and the status has yet to show that.
+    is_held = stored.rollout.status.is_auto_suspended and RESUMED not in (stored.rollout.metadata.annotations or {})
+    if stored.rollout.spec.suspend or is_held:
+        return f"It is suspended; to continue, run: beehive rollout resume {name}"
+    return f"Follow it with: beehive rollout watch {name}"

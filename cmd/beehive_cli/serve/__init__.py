@@ -1,0 +1,1 @@
+"""`beehive --mode cloud|hub|edge`, and the loading of the settings."""

@@ -1,0 +1,1 @@
+"""`beehive token`, which manages the tokens with which hosts join."""

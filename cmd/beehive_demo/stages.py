@@ -1,0 +1,90 @@
+"""Run the demo's NodeRollout: a canary with a soak and an approval, the rest, and a host that returns late."""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.errors import RuntimeFailedError
+from beehive_cli.rollout import actions
+from beehive_demo.hosts import Host
+from beehive_demo.runner import JOB, ScenarioRunner
+from beehive_demo.scenarios import NEW, OLD
+
+_TIMEOUT = 180.0
+_SOAK_SECONDS = 3
+_APPROVAL_DELAY = 1.5
+"""Seconds for which the demo shows the wait for the approval."""
+
+
+class StagedOutcome(Struct, frozen=True):
+    """The result of the scenario."""
+
+    rollout: NodeRollout
+    seconds: float
+    hosts: tuple[Host, ...]
+
+    def deviations(self) -> list[str]:
+        """Return a message for each outcome that differs from what the scenario expects."""
+        status = self.rollout.status
+        messages = [] if status.phase == api.COMPLETED else [f"the rollout is {status.phase}: {status.waiting}"]
+        messages += [f"stage {row.name} upgraded no host" for row in status.stages or () if not row.upgraded]
+        for host in self.hosts:
+            if host.reported_version() != NEW or not host.runs():
+                messages.append(f"{host.name} should run {NEW} but reports {host.reported_version() or 'nothing'}")
+        return messages
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the object that `--json` prints."""
+        return {
+            "rollout": self.rollout.metadata.name,
+            "phase": self.rollout.status.phase,
+            "seconds": round(self.seconds, 1),
+            "asTold": not self.deviations(),
+            "stages": {row.name: row.upgraded for row in self.rollout.status.stages or ()},
+            "nodes": {host.name: {"from": OLD, "to": NEW, "running": host.reported_version()} for host in self.hosts},
+        }
+
+
+def run_stages(
+    runner: ScenarioRunner, show: Callable[[NodeRollout], None], print_line: Callable[[str], None]
+) -> StagedOutcome:
+    """Create the rollout and play its operator until it ends. Raise RuntimeFailedError on timeout."""
+    cluster = runner.cluster
+    hosts = tuple(runner.hosts.values())
+    away = [runner.hosts[plan.name] for plan in runner.scenario.hosts if plan.offline]
+    cluster.create_rollout(JOB, _spec(runner))
+    begun = time.monotonic()
+    while (seconds := time.monotonic() - begun) < _TIMEOUT:
+        rollout = cluster.rollout(JOB)
+        show(rollout)
+        status = rollout.status
+        has_caught_up = status.phase == api.COMPLETED and not status.pending
+        if status.phase == api.AWAITING_APPROVAL and not api.is_approved(rollout, status, status.stage):
+            time.sleep(_APPROVAL_DELAY)
+            print_line(
+                f"The demo approves the canary, as an operator would: beehive rollout approve {JOB} {status.stage}"
+            )
+            cluster.change_rollout(JOB, actions.approve(rollout, status.stage))
+        elif status.phase == api.COMPLETED and away:
+            print_line(f"All stages have passed. Now {away[-1].name}, which was offline, reconnects.")
+            away.pop().start_agent()
+        elif status.failure or has_caught_up:
+            return StagedOutcome(rollout, seconds, hosts)
+        time.sleep(0.1)
+    raise RuntimeFailedError(f"the rollout did not finish within {_TIMEOUT:g} s; the logs are in {cluster.directory}")
+
+
+def _spec(runner: ScenarioRunner) -> dict[str, Any]:
+    scenario = runner.scenario
+    first = {"matchLabels": {"kubernetes.io/hostname": scenario.hosts[0].name}}
+    canary = {"name": "canary", "selector": first, "soakSeconds": _SOAK_SECONDS, "approval": api.MANUAL}
+    return {
+        "selector": {},
+        "template": {"version": NEW, "concurrency": scenario.concurrency, "failureTolerate": scenario.tolerate},
+        "stages": [canary, {"name": "rest"}],
+        "onFailure": api.ROLL_BACK,
+    }
