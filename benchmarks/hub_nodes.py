@@ -17,7 +17,7 @@ from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
 from benchmarks.hub_servers import Keys
 from benchmarks.hub_task import TASK
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 
 
 class Fleet:

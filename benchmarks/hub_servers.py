@@ -41,10 +41,10 @@ from beehive.module import Endpoint
 from beehive.runtime.gc_scheduler import GcScheduler
 from benchmarks.hub_plain import Aiohttp, Websockets
 from benchmarks.hub_task import TASK
-from modules.cloudhub import tls
 from modules.cloudhub.config import Config, Https, Websocket
+from modules.cloudhub.credentials.pki import Authority, Pair
 from modules.cloudhub.module import CloudHub
-from modules.cloudhub.pki import Authority, Pair
+from modules.cloudhub.ports import tls
 
 ON_UVLOOP = ", uvloop"
 """The name suffix of a baseline server that runs on uvloop, like CloudHub."""

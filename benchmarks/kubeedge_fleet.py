@@ -26,7 +26,7 @@ import msgspec
 from benchmarks import wave
 from benchmarks.interpreter import shipped_python
 from benchmarks.measure import cpu_seconds, peak_bytes, table, write
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 from tests.support.cluster.kubeedge import NEW, program
 from tests.support.cluster.network import GATEWAY, Network
 from tests.support.fakes.edges import Settings, edge_node, issue, names

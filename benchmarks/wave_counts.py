@@ -23,7 +23,7 @@ from beehive_demo.children import Child
 from benchmarks import fleet, wave
 from benchmarks.measure import table, write
 from modules.clients.kube import kinds
-from modules.cloudhub.connection import NodeConnection
+from modules.cloudhub.ports.connection import NodeConnection
 from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from tests.support.fakes.edges import names

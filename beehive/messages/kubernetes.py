@@ -245,7 +245,7 @@ class GetConfigMap(
 
 
 class SwapTurn(Request[str | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.swap-turn"):
-    """A request to replace the record of whose turn it is to go down (`beehive.api.objects.etcd`), if that is still `old`.
+    """A request to replace the record of whose turn it is to go down (`Turn`), if that is still `old`.
 
     The response is the record that is stored afterwards. An empty one is a free turn. Equal values only read it.
     """

@@ -15,7 +15,7 @@ from picows import WSCloseCode
 
 from beehive.messages import wire
 from beehive.messages.fleet import SendToNode
-from modules.cloudhub.connection import NodeConnection
+from modules.cloudhub.ports.connection import NodeConnection
 
 PING_TIMEOUT = 3.0
 """Seconds after which a replaced connection that has not responded counts as dead."""

@@ -7,7 +7,7 @@ from typing import Any
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage
 from beehive.module import Endpoint
-from modules.cloudhub.connection import NodeConnection
+from modules.cloudhub.ports.connection import NodeConnection
 
 
 class Forwarder:

@@ -21,8 +21,8 @@ from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.cloudhub import metrics
 from modules.cloudhub.config import Config
+from modules.cloudhub.credentials.trust_monitor import TrustMonitor
 from modules.cloudhub.mirror.grants import JobGrants, encoded
-from modules.cloudhub.trust_monitor import TrustMonitor
 
 
 class HubLookups:

@@ -43,27 +43,27 @@ from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
 from modules.clients.net.fleet_return import FleetReturn
 from modules.cloudhub import metrics
-from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
-from modules.cloudhub.enrolment import Enrolment
-from modules.cloudhub.fair_queue import Capacity
-from modules.cloudhub.handshake import HandshakeHandler
-from modules.cloudhub.https_server import CAPACITY, HttpsServer
-from modules.cloudhub.listener import Listener
+from modules.cloudhub.credentials.cert_store import CertStore
+from modules.cloudhub.credentials.enrolment import Enrolment
+from modules.cloudhub.credentials.pod_join import PodJoin
+from modules.cloudhub.credentials.secret_store import SecretStore
+from modules.cloudhub.credentials.secret_watcher import SecretWatcher
+from modules.cloudhub.credentials.trust_monitor import TrustMonitor
 from modules.cloudhub.lookups import node_exists
 from modules.cloudhub.mirror.api import MirrorApi
 from modules.cloudhub.mirror.grants import GrantSource, JobGrants
 from modules.cloudhub.mirror.service import Mirror
 from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
-from modules.cloudhub.open_files import make_room
 from modules.cloudhub.pending_posts import PendingPosts
-from modules.cloudhub.pod_join import PodJoin
-from modules.cloudhub.rate_limit import HandshakeLimiter
-from modules.cloudhub.routes import Services, application
-from modules.cloudhub.secret_store import SecretStore
-from modules.cloudhub.secret_watcher import SecretWatcher
+from modules.cloudhub.ports.fair_queue import Capacity
+from modules.cloudhub.ports.handshake import HandshakeHandler
+from modules.cloudhub.ports.https_server import CAPACITY, HttpsServer
+from modules.cloudhub.ports.listener import Listener
+from modules.cloudhub.ports.open_files import make_room
+from modules.cloudhub.ports.rate_limit import HandshakeLimiter
+from modules.cloudhub.ports.routes import Services, application
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
-from modules.cloudhub.trust_monitor import TrustMonitor
 
 log = logging.getLogger(__name__)
 

@@ -35,11 +35,11 @@ from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.leadership import Leadership
 from beehive.messages.tasks import RollBackTask, StartTask, required_features
 from beehive.module import Endpoint
-from modules.cloudhub import identity
-from modules.cloudhub.connection import MAX_INVALID_FRAMES, NodeConnection
+from modules.cloudhub.credentials import identity
+from modules.cloudhub.credentials.revocations import Revocations
 from modules.cloudhub.duplicates import DuplicateDetector, close_replaced
 from modules.cloudhub.forwarder import Forwarder
-from modules.cloudhub.revocations import Revocations
+from modules.cloudhub.ports.connection import MAX_INVALID_FRAMES, NodeConnection
 from modules.cloudhub.sessions import Sessions
 
 log = logging.getLogger(__name__)

@@ -34,9 +34,9 @@ from beehive.messages.hubs import (
 )
 from beehive.messages.kubernetes import GetSecret, PatchObject, PutSecret, RecordEvent, SecretChanged
 from beehive.module import Endpoint
-from modules.cloudhub.listener import Listener
 from modules.cloudhub.mirror.grants import ControllerGrants, GrantSource
 from modules.cloudhub.module import CloudHub, Running
+from modules.cloudhub.ports.listener import Listener
 
 _ISOLATED = "this hub cannot reach the controller"
 

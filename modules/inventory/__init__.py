@@ -1,7 +1,8 @@
 """Keeps each agent's inventory, and whether it is connected, on its Node.
 
 `changes.py` decides what a Node lacks, and `module.py` follows the sessions and the Nodes and writes it. A Node is
-written only when it differs from what is known, so a leader change causes no writes. `beehive.api.nodes.inventory` reads it.
+written only when it differs from what is known, so a leader change causes no writes. `beehive.api.nodes.inventory`
+reads it.
 """
 
 from beehive.environment import Environment

@@ -13,8 +13,8 @@ from beehive.messages.images import ListTags, LookUpDigests, NoDigests, NoTags
 from beehive.module import Endpoint
 from modules.clients.oci.reference import parse_repository
 from modules.clients.oci.registry import ImageNotFoundError
+from modules.rollout.plan.follow.offers import registry_of
 from modules.rollout.plan.model import ChannelLookup, Lookup, LookupResult, TagsLookup
-from modules.rollout.plan.offers import registry_of
 
 ReadChannel = Callable[[str], Awaitable[str]]
 """Returns the version that the named channel offers, as `channels.read` does."""

@@ -7,7 +7,7 @@ from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import OBSTACLE_REASONS, PHASES, SOURCE_AVAILABLE, SOURCE_UNAVAILABLE, NodeRollout
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
-from modules.rollout.plan.claims import age
+from modules.rollout.plan.nodes.claims import age
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
 OBSTRUCTED = Metric(

@@ -37,10 +37,10 @@ from modules.rollout.checks import Checks
 from modules.rollout.fleet import FLEET_EVENTS, FleetView
 from modules.rollout.lookups import Lookups
 from modules.rollout.plan import jobs as job_rules
-from modules.rollout.plan.claims import Claims
-from modules.rollout.plan.classify import Indexes
 from modules.rollout.plan.events import event, events
 from modules.rollout.plan.model import Claim, Decision, JobChange, Lookup, Observed
+from modules.rollout.plan.nodes.claims import Claims
+from modules.rollout.plan.nodes.classify import Indexes
 from modules.rollout.plan.planner import decide
 
 _TIMEOUT = 70.0

@@ -36,8 +36,8 @@ from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES
 from modules import upgrader
+from modules.clients.images.cosign.signatures import Signers, check_signed
 from modules.clients.images.request import Evidence, Signature
-from modules.clients.images.signatures import Signers, check_signed
 from modules.clients.linux import resources
 from modules.rollout.plan.model import CheckResult
 from modules.taskmanager.cloud.features.drain.rules import check_access

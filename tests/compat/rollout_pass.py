@@ -7,8 +7,8 @@ import msgspec
 
 from beehive.api.nodes.node import Node
 from beehive.api.objects.noderollout import NodeRollout
-from modules.rollout.plan.claims import claims
 from modules.rollout.plan.model import Observed
+from modules.rollout.plan.nodes.claims import claims
 from modules.rollout.plan.planner import decide
 
 if __name__ == "__main__":

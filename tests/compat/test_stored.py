@@ -77,15 +77,15 @@ def test_a_cordon_is_recognised(release):
 
 
 def test_a_join_token_is_still_redeemed(release):
-    book = internal("modules.cloudhub.tokens:read")(secret(release, "beehive-tokens"))
-    use = internal("modules.cloudhub.tokens:Use")("edge-2", "fingerprint")
+    book = internal("modules.cloudhub.credentials.tokens:read")(secret(release, "beehive-tokens"))
+    use = internal("modules.cloudhub.credentials.tokens:Use")("edge-2", "fingerprint")
     token = release.recorded("cluster/join-token.json").strip().partition(".")[2]
-    after = internal("modules.cloudhub.tokens:redeem")(book, token, use, recorded_at(release))
+    after = internal("modules.cloudhub.credentials.tokens:redeem")(book, token, use, recorded_at(release))
     assert sorted(used.node for one in after.tokens for used in one.used)[:2] == ["edge-1", "edge-2"]
 
 
 def test_a_revocation_still_holds(release):
-    (entry,) = internal("modules.cloudhub.revocations:read")(secret(release, "beehive-revoked")).all()
+    (entry,) = internal("modules.cloudhub.credentials.revocations:read")(secret(release, "beehive-revoked")).all()
     assert (entry.node, entry.reason) == ("edge-9", "stolen")
 
 

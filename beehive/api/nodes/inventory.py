@@ -79,7 +79,7 @@ class RecentFault(Struct, frozen=True, gc=False):
 
 
 class ChangeCounts(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
-    """What a host has counted for one target around a change. `modules.rules.soak.running_time` says what follows from it."""
+    """What a host has counted for one target around a change. `modules.rules.soak` says what follows from it."""
 
     since: Counts = Counts()
     """Since the change."""

@@ -25,7 +25,7 @@ lease that never expires. `is_legacy` recognises both.
 
 Decoding raises `RejectedError` for a frame that is not JSON, is larger than 1 MiB, or is a malformed message of the
 table above. Any other operation decodes to `Other` and is never an error. The hubs decide what then happens to the
-connection (`modules/cloudhub/connection.py`, `modules/edgehub/session.py`).
+connection (`modules/cloudhub/ports/connection.py`, `modules/edgehub/session.py`).
 """
 
 from beehive.messages.wire.decode import FromCloud, FromEdge, ca_in, from_cloud, from_edge, is_legacy, rejection

@@ -9,7 +9,7 @@ from beehive_cli.cluster.list_options import ListOptions, list_options, poll, sh
 from beehive_cli.cluster.options import Cluster, now, show, where
 from beehive_cli.display.formatting import until
 from beehive_cli.token.command import with_pki_admin
-from modules.cloudhub.revocations import Revocation
+from modules.cloudhub.credentials.revocations import Revocation
 
 
 @click.command()

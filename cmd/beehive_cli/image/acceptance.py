@@ -4,10 +4,10 @@ import io
 from collections.abc import Collection, Sequence
 
 from beehive.errors import RejectedError
-from modules.clients.images.decompress import buffered, unpacked
-from modules.clients.images.layers import Tree
+from modules.clients.images.extraction.decompress import buffered, unpacked
+from modules.clients.images.extraction.layers import Tree
+from modules.clients.images.extraction.tar import TarReader
 from modules.clients.images.request import Limits
-from modules.clients.images.tar import TarReader
 
 HOST_LIMITS = Limits()
 

@@ -14,11 +14,11 @@ from beehive.errors import RejectedError
 from beehive_cli.image.repository import Writer, describe
 from modules.clients.images import delta as artifact
 from modules.clients.images.delta import Delta, Patch
+from modules.clients.images.extraction.layers import Tree
+from modules.clients.images.extraction.unpack import Layer, extract, read_layer, read_tree
 from modules.clients.images.images import Images
-from modules.clients.images.layers import Tree
 from modules.clients.images.request import ImageRequest, Limits, WantedFile
 from modules.clients.images.resolver import Found, resolve_image
-from modules.clients.images.unpack import Layer, extract, read_layer, read_tree
 from modules.clients.oci.manifest import CONFIG, decode, read_document
 from modules.clients.oci.model import Index
 from modules.clients.oci.reference import tag_of

@@ -23,7 +23,7 @@ from beehive.api.values.version import is_any_version, normalised, same
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.image.archives import files_in, links_of_environments
-from modules.clients.images.elf import HEADER_SIZE, architecture_in, host_architecture
+from modules.clients.images.extraction.elf import HEADER_SIZE, architecture_in, host_architecture
 from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
 from modules.upgrader.host.interface import (
     PROJECT_FILES,

@@ -24,7 +24,7 @@ from beehive.text import some
 from beehive_cli.cluster.resource import Patch
 from beehive_cli.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
 from beehive_cli.rollout.client import invalid
-from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
+from modules.rollout.plan.nodes.classify import IN_PROGRESS, Snapshot
 from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
 from modules.rules.kubeadm import KUBERNETES_TARGET
 from modules.taskmanager.codes import clean_version, nodes, one_line

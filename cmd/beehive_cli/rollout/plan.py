@@ -24,11 +24,11 @@ from beehive_cli.display.formatting import format_duration, table, wrapped
 from beehive_cli.job.plan.rules import drain_remarks, kubeadm_order
 from beehive_cli.job.plan.sessions import absence
 from beehive_cli.rollout.releases import describe_releases
-from modules.rollout.plan import releases
-from modules.rollout.plan.allocation import Share, allocate, choose
-from modules.rollout.plan.claims import claims, explain_conflict
-from modules.rollout.plan.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
+from modules.rollout.plan.follow import releases
 from modules.rollout.plan.model import Observed
+from modules.rollout.plan.nodes.allocation import Share, allocate, choose
+from modules.rollout.plan.nodes.claims import claims, explain_conflict
+from modules.rollout.plan.nodes.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.planner import take_snapshot
 from modules.rollout.plan.stage import explain_newer
 from modules.rules.kubeadm import upgrades_control_plane

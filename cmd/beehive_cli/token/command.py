@@ -12,7 +12,7 @@ from beehive_cli.cluster.options import Cluster, now, show, where
 from beehive_cli.display.formatting import until
 from beehive_cli.token.pki_admin import PkiAdmin, pki_admin
 from modules.clients.kube.client import Client
-from modules.cloudhub.tokens import Token
+from modules.cloudhub.credentials.tokens import Token
 
 T = TypeVar("T")
 

@@ -14,12 +14,12 @@ from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, PutSecret
 from modules.clients.kube.client import Client
 from modules.clients.kube.uncached import UncachedObjects
-from modules.cloudhub import identity, pki, revocations, tokens
 from modules.cloudhub.config import Config as HubConfig
-from modules.cloudhub.pki import Authority
-from modules.cloudhub.revocations import Revocation, Revocations
-from modules.cloudhub.secret_store import SecretStore, read_authority, write_authority
-from modules.cloudhub.tokens import Token
+from modules.cloudhub.credentials import identity, pki, revocations, tokens
+from modules.cloudhub.credentials.pki import Authority
+from modules.cloudhub.credentials.revocations import Revocation, Revocations
+from modules.cloudhub.credentials.secret_store import SecretStore, read_authority, write_authority
+from modules.cloudhub.credentials.tokens import Token
 
 
 class PkiAdmin:

@@ -7,7 +7,7 @@
 keeps the partial download. httpx and zstandard are imported on first use, not with this package.
 """
 
-from modules.clients.images.elf import host_architecture
+from modules.clients.images.extraction.elf import host_architecture
 from modules.clients.images.fetch import fetch, resolve
 from modules.clients.images.policy import KUBEEDGE_ONLY, check_image
 from modules.clients.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile

@@ -11,11 +11,11 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.images.extraction.tar import TarReader
+from modules.clients.images.extraction.unpack import Extent, open_extent
 from modules.clients.images.images import Images
 from modules.clients.images.layout import LayoutImages, read_all
 from modules.clients.images.request import Limits
-from modules.clients.images.tar import TarReader
-from modules.clients.images.unpack import Extent, open_extent
 from modules.clients.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
 from modules.clients.oci.manifest import CONFIG, decode
 from modules.clients.oci.model import Descriptor

@@ -14,8 +14,8 @@ from pathlib import Path
 import msgspec
 
 from modules.clients import oci
-from modules.clients.images.decompress import CHUNK
-from modules.clients.images.unpack import Layer, open_extent
+from modules.clients.images.extraction.decompress import CHUNK
+from modules.clients.images.extraction.unpack import Layer, open_extent
 from modules.clients.oci.layout import NAMES
 from modules.clients.oci.manifest import read_document
 from modules.clients.oci.reference import content_digest

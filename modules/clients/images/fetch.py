@@ -16,7 +16,10 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images import partial, registry
 from modules.clients.images.archive import read_archive
 from modules.clients.images.containerd import StoreImages
+from modules.clients.images.cosign.signature_search import verified
+from modules.clients.images.cosign.signatures import SignatureError, Signers
 from modules.clients.images.export import write_archive
+from modules.clients.images.extraction.unpack import Extraction, Layer, extract
 from modules.clients.images.images import Images
 from modules.clients.images.layer_source import LayerSource, fallback
 from modules.clients.images.layout import read_layout
@@ -30,8 +33,6 @@ from modules.clients.images.request import (
     check_files,
 )
 from modules.clients.images.resolver import Found, resolve_image
-from modules.clients.images.signature_search import verified
-from modules.clients.images.signatures import SignatureError, Signers
 from modules.clients.images.sources import (
     Access,
     ArchiveSource,
@@ -41,7 +42,6 @@ from modules.clients.images.sources import (
     StoreSource,
     UnusableSource,
 )
-from modules.clients.images.unpack import Extraction, Layer, extract
 from modules.clients.oci.reference import Repository, check_digest, parse_repository
 from modules.clients.oci.registry import ImageNotFoundError, RegistryUnavailableError, RegistryUnreachableError
 

@@ -7,9 +7,9 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.clients.images.decompress import CHUNK, Measured
+from modules.clients.images.extraction.decompress import CHUNK, Measured
+from modules.clients.images.extraction.unpack import Extent, open_extent
 from modules.clients.images.request import Limits
-from modules.clients.images.unpack import Extent, open_extent
 from modules.clients.oci.layout import NAMES, fit
 from modules.clients.oci.manifest import read_document
 from modules.clients.oci.model import Descriptor, Index

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from beehive.errors import RejectedError
-from modules.clients.images.install import make_directories
-from modules.clients.images.unpack import Extent
+from modules.clients.images.extraction.install import make_directories
+from modules.clients.images.extraction.unpack import Extent
 from modules.clients.oci.model import Descriptor
 
 _SUFFIX: Final = ".part"

@@ -15,8 +15,8 @@ import modules
 from beehive.errors import RejectedError
 from beehive.interpreter import module_command
 from modules.clients.images.delta import Patch
+from modules.clients.images.extraction.unpack import Checkpoint, Extent, open_extent
 from modules.clients.images.request import MIB, Limits
-from modules.clients.images.unpack import Checkpoint, Extent, open_extent
 from modules.clients.linux import resources
 from modules.clients.linux.kill import kill_group, signal_name
 

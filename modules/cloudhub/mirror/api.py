@@ -11,13 +11,13 @@ from starlette.responses import JSONResponse, Response
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.oci.documents import Document
 from modules.clients.oci.registry import REASON_HEADER, ImageNotFoundError
-from modules.cloudhub import identity
-from modules.cloudhub.cert_store import CertStore
-from modules.cloudhub.fair_queue import origin
+from modules.cloudhub.credentials import identity
+from modules.cloudhub.credentials.cert_store import CertStore
 from modules.cloudhub.mirror.connections import Connection
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.service import Mirror, Wanted
 from modules.cloudhub.mirror.transfer import BlobResponse
+from modules.cloudhub.ports.fair_queue import origin
 
 _TIMEOUT = 20.0
 """Seconds after which a request is answered with 503 while the work for it continues. Hosts wait for 30."""

@@ -14,7 +14,14 @@ from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.values.version import is_newer
 from beehive.text import listed
-from modules.rollout.plan.classify import (
+from modules.rollout.plan.model import Step
+from modules.rollout.plan.next_job import (
+    build_upgrade_spec,
+    continue_jobs,
+    find_failure,
+    wait_with_cause,
+)
+from modules.rollout.plan.nodes.classify import (
     AFTER_SERVERS,
     CHANGED,
     DECLINED,
@@ -33,16 +40,9 @@ from modules.rollout.plan.classify import (
     UPDATED,
     Snapshot,
 )
-from modules.rollout.plan.evidence import Evidence, weigh_hosts
-from modules.rollout.plan.model import Step
-from modules.rollout.plan.next_job import (
-    build_upgrade_spec,
-    continue_jobs,
-    find_failure,
-    wait_with_cause,
-)
+from modules.rollout.plan.soaks.evidence import Evidence, weigh_hosts
+from modules.rollout.plan.soaks.verdicts import Finding
 from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers, wait_for_source
-from modules.rollout.plan.verdicts import Finding
 from modules.rules.attention import missed_windows
 
 

@@ -18,9 +18,9 @@ from beehive.api.values.tolerance import Usage
 from beehive.api.values.version import is_newer
 from beehive.text import listed
 from modules.rollout.plan import retries
-from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at
 from modules.rollout.plan.model import Step
+from modules.rollout.plan.nodes.classify import Snapshot
 
 _ARCHITECTURES = {"386", "amd64", "arm", "arm64", "loong64", "ppc64le", "riscv64", "s390x"}
 

@@ -13,28 +13,18 @@ from beehive.api.validation.rollout_rules import stored_problems, unlimited_stag
 from beehive.api.values.tolerance import weigh
 from beehive.environment import parse_time, rfc3339
 from beehive.text import listed, one_line
-from modules.rollout.plan import (
-    catch_up,
-    comparisons,
-    decisions,
-    earlier_series,
-    evidence,
-    releases,
-    repairs,
-    retries,
-    rollback,
-    stage,
-    summary,
-)
-from modules.rollout.plan.allocation import Share, allocate
-from modules.rollout.plan.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
+from modules.rollout.plan import catch_up, retries, rollback, stage, summary
+from modules.rollout.plan.follow import releases, repairs
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest, waiting_step
 from modules.rollout.plan.next_job import wait_for_jobs
+from modules.rollout.plan.nodes.allocation import Share, allocate
+from modules.rollout.plan.nodes.classify import FAILED, IN_PROGRESS, RETURNED, UPDATED, Indexes, Snapshot
 from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
-from modules.rollout.plan.verdicts import Finding
+from modules.rollout.plan.soaks import comparisons, decisions, earlier_series, evidence
+from modules.rollout.plan.soaks.verdicts import Finding
 from modules.rules.attention.rollouts import with_progress_time
 
 _ROLLED_BACK_FOR = (RolloutReason.TOO_MANY_FAILURES, RolloutReason.NODES_UNHEALTHY, api.CHECK_FAILED)

@@ -13,10 +13,10 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.noderollout import RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
-from modules.rollout.plan.allocation import Share, choose, is_candidate
-from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, MAX_OPEN, has_template, prefetch_job_name
 from modules.rollout.plan.next_job import annotate_job, build_upgrade_spec
+from modules.rollout.plan.nodes.allocation import Share, choose, is_candidate
+from modules.rollout.plan.nodes.classify import Snapshot
 
 _replace = msgspec.structs.replace
 

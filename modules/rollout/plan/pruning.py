@@ -3,8 +3,8 @@
 from beehive.api.objects.noderollout import CATCH_UP_STAGE
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.api.objects.reasons import ReasonCode
-from modules.rollout.plan.classify import DECLINED, FAILED, SILENT, Snapshot
 from modules.rollout.plan.jobs import OwnedJob, list_entries
+from modules.rollout.plan.nodes.classify import DECLINED, FAILED, SILENT, Snapshot
 
 _MAX_AT_ONCE = 10
 _REPEATED = (ReasonCode.TEMPORARY_FAILURE, ReasonCode.VERSION_SKEW, ReasonCode.CORDON_FAILED, ReasonCode.DRAIN_FAILED)

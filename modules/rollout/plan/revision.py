@@ -14,7 +14,7 @@ from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.values.version import canonical, same
 from beehive.api.values.version_range import is_later
 from modules.rollout.plan.jobs import OwnedJob
-from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.nodes.observe import ObservedNode
 from modules.rollout.plan.warnings import update_warnings
 
 Nodes = Mapping[str, ObservedNode]

@@ -21,11 +21,11 @@ from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.values.version import is_version_for, same
-from modules.rollout.plan.classify import UPDATED, Snapshot
 from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import continue_jobs
-from modules.rollout.plan.observe import JobEntry
+from modules.rollout.plan.nodes.classify import UPDATED, Snapshot
+from modules.rollout.plan.nodes.observe import JobEntry
 from modules.rules.kubeadm import NO_WAY_BACK
 
 _MAX_OBSTACLES = 10

@@ -15,7 +15,7 @@ from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.values.version import is_distribution, is_newer, same
 from beehive.api.values.version_range import is_later
 from modules.rollout.plan.model import Claim
-from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.nodes.observe import ObservedNode
 from modules.rules import skew
 from modules.rules.kubeadm import runs_kubeadm
 

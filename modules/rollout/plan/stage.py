@@ -14,10 +14,20 @@ from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
 from beehive.api.values.version import canonical
 from beehive.environment import rfc3339
 from beehive.text import listed
-from modules.rollout.plan import repairs, soak
-from modules.rollout.plan.allocation import Share, choose, count_vacated
-from modules.rollout.plan.claims import explain_conflict
-from modules.rollout.plan.classify import (
+from modules.rollout.plan.follow import repairs
+from modules.rollout.plan.jobs import JOB_SIZE
+from modules.rollout.plan.model import Step, earliest, waiting_step
+from modules.rollout.plan.next_job import (
+    build_upgrade_spec,
+    continue_jobs,
+    describe_nodes,
+    find_failure,
+    wait_for_jobs,
+    wait_with_cause,
+)
+from modules.rollout.plan.nodes.allocation import Share, choose, count_vacated
+from modules.rollout.plan.nodes.claims import explain_conflict
+from modules.rollout.plan.nodes.classify import (
     AFTER_SERVERS,
     CHANGED,
     DECLINED,
@@ -38,19 +48,10 @@ from modules.rollout.plan.classify import (
     Snapshot,
     is_in_scope,
 )
-from modules.rollout.plan.evidence import Evidence, of_stage, wait_for_absent, weigh_hosts
-from modules.rollout.plan.jobs import JOB_SIZE
-from modules.rollout.plan.model import Step, earliest, waiting_step
-from modules.rollout.plan.next_job import (
-    build_upgrade_spec,
-    continue_jobs,
-    describe_nodes,
-    find_failure,
-    wait_for_jobs,
-    wait_with_cause,
-)
-from modules.rollout.plan.observe import ObservedNode
-from modules.rollout.plan.verdicts import Finding
+from modules.rollout.plan.nodes.observe import ObservedNode
+from modules.rollout.plan.soaks import soak
+from modules.rollout.plan.soaks.evidence import Evidence, of_stage, wait_for_absent, weigh_hosts
+from modules.rollout.plan.soaks.verdicts import Finding
 
 _UNPROVEN = (OFFLINE, FAILED, CHANGED, SILENT, RETRYING)
 """The states of a stage's nodes for which no other node that runs the version can stand in."""

@@ -11,10 +11,10 @@ from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
-from modules.rollout.plan import classify
-from modules.rollout.plan.claims import explain_conflict
-from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import Claim, Step
+from modules.rollout.plan.nodes import classify
+from modules.rollout.plan.nodes.claims import explain_conflict
+from modules.rollout.plan.nodes.classify import Snapshot
 
 _STALLED = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
 _BEHIND = (

@@ -18,10 +18,10 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.files import read_bytes
 from modules.clients.file_digests import digest_of
 from modules.clients.images import Access, ImageRequest, containerd, host_architecture, image_directory
+from modules.clients.images.cosign.signatures import check_signed
 from modules.clients.images.export import written_names
 from modules.clients.images.fetch import save
 from modules.clients.images.request import Evidence
-from modules.clients.images.signatures import check_signed
 from modules.clients.linux import resources
 from modules.clients.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
 from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space

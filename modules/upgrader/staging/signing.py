@@ -6,7 +6,7 @@ The key files are read for each check, so a key can be replaced without restarti
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from modules.clients.images.signatures import Signers, read_keys
+from modules.clients.images.cosign.signatures import Signers, read_keys
 from modules.clients.oci.credentials import canonical
 from modules.clients.oci.reference import Repository, matches, parse_repository
 from modules.upgrader.config import Images

@@ -37,10 +37,10 @@ from modules.clients.images import (
     resolve,
     runtime,
 )
+from modules.clients.images.cosign.signatures import SignatureError, check_signed
 from modules.clients.images.fetch import HubRefusedError
 from modules.clients.images.pace import shared
 from modules.clients.images.request import Evidence
-from modules.clients.images.signatures import SignatureError, check_signed
 from modules.clients.linux import resources
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import view

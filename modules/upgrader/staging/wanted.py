@@ -4,7 +4,7 @@ import contextlib
 from pathlib import Path, PurePosixPath
 
 from modules.clients.images import WantedFile
-from modules.clients.images.elf import HEADER_SIZE, machine
+from modules.clients.images.extraction.elf import HEADER_SIZE, machine
 from modules.clients.images.request import Policy
 from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
 from modules.upgrader.host import view

@@ -28,8 +28,9 @@ from beehive.messages.hubs import GetIdentity
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PatchObject, PutSecret, RecordEvent
 from beehive.messages.uplink import CloudReached
 from modules.bridge import codec, controller_side, hub_side, roster
-from modules.cloudhub import node_registry, pki, revocations
+from modules.cloudhub import node_registry
 from modules.cloudhub.config import Mirror
+from modules.cloudhub.credentials import pki, revocations
 from modules.edgehub import identity
 from modules.edgehub.join import Through, join, renew
 from tests.support.fakes.jobs import a_node

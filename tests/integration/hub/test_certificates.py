@@ -21,7 +21,8 @@ from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, NodesRe
 from beehive.messages.kubernetes import SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
 from beehive_demo.children import COMMAND
-from modules.cloudhub import metrics, pki
+from modules.cloudhub import metrics
+from modules.cloudhub.credentials import pki
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
 from tests.support.hub.certificates import certificate, client, csr

@@ -15,8 +15,9 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage
-from modules.cloudhub import https_server, module
-from modules.cloudhub.fair_queue import Capacity
+from modules.cloudhub import module
+from modules.cloudhub.ports import https_server
+from modules.cloudhub.ports.fair_queue import Capacity
 from modules.edgehub import identity
 from tests.support.hub.certificates import client
 from tests.support.hub.channel import anyio_backend, closed, forbidden

@@ -18,7 +18,8 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
 from beehive.messages.uplink import CloudReached, LinkState
 from beehive_cli.root import run
-from modules.cloudhub import pki, tls
+from modules.cloudhub.credentials import pki
+from modules.cloudhub.ports import tls
 from modules.edgehub import identity
 from modules.edgehub.join import join
 from tests.support.hub.channel import anyio_backend, forbidden, on_both_loops, trusting_any_hub

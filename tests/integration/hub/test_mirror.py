@@ -14,8 +14,8 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.uplink import CloudReached
 from modules.clients.net.transports import abort
 from modules.cloudhub import metrics
-from modules.cloudhub.https_server import CAPACITY
 from modules.cloudhub.mirror.connections import PER_NODE
+from modules.cloudhub.ports.https_server import CAPACITY
 from modules.edgehub import identity
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, in_one_process
 from tests.support.hub.loopback import edge, hub
@@ -345,7 +345,7 @@ async def test_hub_resumes_its_own_download_while_the_node_reads(tmp_path, range
 
 async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_limit(tmp_path, monkeypatch):
     """There are more transfers than one address has slots. They are too slow to end during the test."""
-    monkeypatch.setattr("modules.cloudhub.https_server.CONNECTION_LIFETIME", 3600.0)
+    monkeypatch.setattr("modules.cloudhub.ports.https_server.CONNECTION_LIFETIME", 3600.0)
     release, nodes = Release(tmp_path / "image", 4 * MB), CAPACITY.places_each // PER_NODE + 1
     async with mirror_hub(
         tmp_path, **release.settings, max_connections=nodes * PER_NODE, max_bytes_per_second=10_000
@@ -377,7 +377,7 @@ async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_lim
 
 @pytest.mark.exhaustive
 async def test_slow_transfer_outlasts_the_lifetime_of_a_connection(tmp_path, monkeypatch):
-    monkeypatch.setattr("modules.cloudhub.https_server.CONNECTION_LIFETIME", 10.0)
+    monkeypatch.setattr("modules.cloudhub.ports.https_server.CONNECTION_LIFETIME", 10.0)
     release = Release(tmp_path / "image")
     async with (
         mirror_hub(tmp_path, **release.settings, max_bytes_per_second=MB // 15) as cloud,

@@ -18,7 +18,7 @@ from beehive.config import Duration
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
 from beehive.messages.tasks import ReportAck, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached
-from modules.cloudhub.handshake import SHUTDOWN_TIMEOUT
+from modules.cloudhub.ports.handshake import SHUTDOWN_TIMEOUT
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.edge_host import Host
 from tests.support.hub.loopback import TASK, Hub, edge, hub

@@ -13,7 +13,7 @@ from websockets.exceptions import InvalidStatus
 
 from beehive.messages.fleet import NodeOffline
 from modules.cloudhub import module
-from modules.cloudhub.fair_queue import Capacity
+from modules.cloudhub.ports.fair_queue import Capacity
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, on_both_loops
 from tests.support.hub.loopback import raw

@@ -26,7 +26,8 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
 from modules.clients.net.transports import abort
-from modules.cloudhub import metrics, pki
+from modules.cloudhub import metrics
+from modules.cloudhub.credentials import pki
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, closed
 from tests.support.hub.loopback import Hub, hub, raw, report

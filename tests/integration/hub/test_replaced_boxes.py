@@ -14,7 +14,8 @@ from beehive.errors import RejectedError
 from beehive.messages.fleet import NodeOffline, NodeOnline, NodesRejected
 from beehive.messages.kubernetes import ListNodes, Nodes, RecordEvent
 from beehive.messages.uplink import LinkState
-from modules.cloudhub import duplicates, pki
+from modules.cloudhub import duplicates
+from modules.cloudhub.credentials import pki
 from modules.edgehub import identity
 from modules.edgehub.join import Through, join, renew
 from tests.support.fakes.jobs import a_node

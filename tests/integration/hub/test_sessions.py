@@ -208,7 +208,7 @@ async def test_silent_peer_is_disconnected_unless_it_sends_keepalives(tmp_path: 
 
 
 async def test_hub_honours_a_slower_heartbeat_within_its_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("modules.cloudhub.connection.MAX_HEARTBEAT", 3)
+    monkeypatch.setattr("modules.cloudhub.ports.connection.MAX_HEARTBEAT", 3)
     async with hub(tmp_path, keepalive=Duration(0.4)) as cloud:
         await cloud.lead()
         _, context = identity.load(await cloud.join("slow", tmp_path / "slow"))

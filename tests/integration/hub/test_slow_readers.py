@@ -19,7 +19,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeOffline, NodeOnline, SendToNode
 from modules.cloudhub.config import Config
-from modules.cloudhub.connection import MAX_UNSENT_BYTES, NodeConnection
+from modules.cloudhub.ports.connection import MAX_UNSENT_BYTES, NodeConnection
 from modules.edgehub import identity
 from tests.support.hub.channel import anyio_backend, on_both_loops
 from tests.support.hub.loopback import TASK, Hub, hub, raw

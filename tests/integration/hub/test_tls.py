@@ -11,7 +11,7 @@ import pytest
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 from tests.support.hub.certificates import csr
 from tests.support.hub.channel import anyio_backend, closed, trusting_any_hub
 from tests.support.hub.loopback import Hub, hub, raw

@@ -10,7 +10,8 @@ from modules.rules.etcd_turn import Phase
 _INTRODUCTION = """\
 # The states of etcd's turn
 
-`make docs` generates this page by running `step` of `modules/rules/etcd_turn.py`. [etcd](etcd.md#the-turn) gives the reasons.
+`make docs` generates this page by running `step` of `modules/rules/etcd_turn.py`.
+[etcd](etcd.md#the-turn) gives the reasons.
 
 The server `a` is the holder, if there is one, and `b` is another server. All members respond, and no job has
 `allowQuorumLoss`. The [reference](../reference/etcd-checks.md#exceptions-to-the-turn) has the exceptions.

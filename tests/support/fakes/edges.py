@@ -30,7 +30,7 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 from modules.edgehub.client import Dial, Uplink, dial
 from modules.edgehub.reconnect import dial_order
 from tests.support.fakes.jobs import OLD, a_report, rolled_back, success

@@ -23,7 +23,7 @@ from beehive.api.nodes.node import Node
 from beehive_demo.cloud import Cloud
 from modules.clients.kube.client import Client
 from modules.clients.kube.connection import Connection
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 from modules.informer.config import Config
 from tests import TOP
 from tests.support.fakes.edges import Records, Settings, edge_node, issue

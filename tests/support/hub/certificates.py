@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from modules.cloudhub import pki
+from modules.cloudhub.credentials import pki
 from modules.edgehub import identity
 from tests.support.hub.loopback import Hub
 

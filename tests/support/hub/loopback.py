@@ -30,8 +30,8 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
-from modules.cloudhub import revocations, tokens
 from modules.cloudhub.config import Config, Https, Websocket
+from modules.cloudhub.credentials import revocations, tokens
 from modules.cloudhub.module import CloudHub
 from modules.edgehub import identity
 from modules.edgehub.config import Config as EdgeConfig

@@ -11,8 +11,8 @@ from websockets.asyncio.client import ClientConnection
 from beehive.messages import wire
 from beehive.messages.fleet import NodeOnline
 from beehive.messages.kubernetes import PutSecret, SecretChanged
-from modules.cloudhub import pki
-from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.credentials import pki
+from modules.cloudhub.credentials.secret_store import SecretStore
 from tests.support.hub.loopback import Hub, hub, raw
 
 UPGRADE = {

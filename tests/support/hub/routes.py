@@ -6,13 +6,13 @@ from typing import Any
 
 from beehive.environment import Environment
 from beehive.messages.tasks import TaskReport
-from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
-from modules.cloudhub.enrolment import Enrolment
+from modules.cloudhub.credentials.cert_store import CertStore
+from modules.cloudhub.credentials.enrolment import Enrolment
+from modules.cloudhub.credentials.pod_join import PodJoin
+from modules.cloudhub.credentials.secret_store import SecretStore
 from modules.cloudhub.mirror.api import MirrorApi
-from modules.cloudhub.pod_join import PodJoin
-from modules.cloudhub.routes import Services, application
-from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.ports.routes import Services, application
 from tests.support.hub.loopback import Secrets
 
 VERDICT = (

@@ -28,9 +28,9 @@ from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES, TaskReport
 from modules.rollout.plan import jobs as job_rules
-from modules.rollout.plan.claims import claims
 from modules.rollout.plan.events import events
 from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observed
+from modules.rollout.plan.nodes.claims import claims
 from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, a_report, rolled_back, success
@@ -49,8 +49,8 @@ from tests.support.rollouts.hosts import (
 from tests.support.samples.noderollouts import decoded, manifest
 
 try:
-    from modules.rollout.plan.claims import Claims
-    from modules.rollout.plan.classify import Indexes
+    from modules.rollout.plan.nodes.claims import Claims
+    from modules.rollout.plan.nodes.classify import Indexes
     from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
     from modules.taskmanager.cloud.features.images.rules import DigestFacts, registry_to_query
     from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts

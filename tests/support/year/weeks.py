@@ -208,7 +208,7 @@ class WeekFleet(GeneratedFleet):
         config = rollout_config.Config(prometheus=rollout_config.Prometheus(interval=1800))
         replacements = {
             "asyncio.to_thread": in_place,
-            "modules.rollout.plan.evidence.RENEWAL_INTERVAL": 6 * HOUR,
+            "modules.rollout.plan.soaks.evidence.RENEWAL_INTERVAL": 6 * HOUR,
             "tests.support.year.cloud.RolloutConfig": lambda: config,
         }
         with ExitStack() as stack:

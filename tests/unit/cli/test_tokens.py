@@ -8,10 +8,10 @@ from beehive.environment import Environment
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import PutSecret
 from beehive_cli.token.pki_admin import PkiAdmin
-from modules.cloudhub import pki, tokens
 from modules.cloudhub.config import Secrets as Names
-from modules.cloudhub.secret_store import SecretStore
-from modules.cloudhub.tokens import Use
+from modules.cloudhub.credentials import pki, tokens
+from modules.cloudhub.credentials.secret_store import SecretStore
+from modules.cloudhub.credentials.tokens import Use
 from tests.support.hub.loopback import Secrets
 
 NOW = 1_800_000_000.0

@@ -21,8 +21,8 @@ from beehive_cli.doctor.checks.cluster import Cluster, Object, at, helm_list
 from beehive_cli.doctor.checks.installation import NODES
 from beehive_cli.doctor.findings import Check, Finding
 from modules.clients.net import transports, trust
-from modules.cloudhub import pki
-from modules.cloudhub.trust import problems
+from modules.cloudhub.credentials import pki
+from modules.cloudhub.credentials.trust import problems
 from modules.edgehub import renewal, untrusted
 from modules.edgehub.clock import hub_time
 from modules.edgehub.identity import About

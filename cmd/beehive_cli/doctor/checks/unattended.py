@@ -27,7 +27,7 @@ from beehive_cli.status.cluster_state import read_records
 from beehive_cli.status.render import describe_kind
 from modules.notifier import receivers, record
 from modules.notifier.urls import explain_unknown, find_risk, receiver_id, urls_in
-from modules.rollout.plan.offers import image_of, registry_of
+from modules.rollout.plan.follow.offers import image_of, registry_of
 from modules.rules.attention import Objects, Topic, find_problems, groups
 from modules.rules.attention.jobs import has_ended, owner_uid
 from modules.rules.attention.model import Unreadable, changed_at

@@ -21,7 +21,7 @@ from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import Package
 from beehive_cli.installer.pod.request import DesiredState
 from modules.clients.file_digests import digest_of
-from modules.clients.images.signatures import read_keys
+from modules.clients.images.cosign.signatures import read_keys
 from modules.registry import MODULES
 from modules.upgrader.config import Images
 from modules.upgrader.host.interface import read_json

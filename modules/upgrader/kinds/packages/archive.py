@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
 from beehive.errors import RejectedError
-from modules.clients.images.decompress import Measured, unpacked
-from modules.clients.images.tar import TarReader
+from modules.clients.images.extraction.decompress import Measured, unpacked
+from modules.clients.images.extraction.tar import TarReader
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
 _MAX_CONTROL_FILE = 1024**2

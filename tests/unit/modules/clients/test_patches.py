@@ -34,8 +34,8 @@ def test_no_oidc_issuer_is_asked_if_it_cannot_be_verified(monkeypatch):
     [
         ("modules.admission.server", "_Protocol", "connection_made on_response_complete connection_lost"),
         ("modules.admission.server", "_Server", "capture_signals"),
-        ("modules.cloudhub.https_server", "_Protocol", "connection_made data_received connection_lost"),
-        ("modules.cloudhub.handshake", "_Websocket", "connection_lost"),
+        ("modules.cloudhub.ports.https_server", "_Protocol", "connection_made data_received connection_lost"),
+        ("modules.cloudhub.ports.handshake", "_Websocket", "connection_lost"),
         ("modules.clients.kube.connection", "_FencedRequest", "send"),
         ("modules.edgehub.client", "_Connect", "process_redirect"),
         ("beehive_cli.ui.server", "_Server", "handle_exit shutdown"),

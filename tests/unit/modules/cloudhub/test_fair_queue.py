@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.cloudhub.fair_queue import Capacity, FairQueue, origin
+from modules.cloudhub.ports.fair_queue import Capacity, FairQueue, origin
 
 CAPACITY = Capacity(places=3, places_each=2, queue=8, queue_each=4)
 STEPS = st.lists(st.sampled_from(["a", "b", "c", "next", "leave"]), max_size=60)

@@ -7,10 +7,10 @@ import pytest
 from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
-from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
-from modules.cloudhub.handshake import HandshakeHandler
-from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.credentials.cert_store import CertStore
+from modules.cloudhub.credentials.secret_store import SecretStore
+from modules.cloudhub.ports.handshake import HandshakeHandler
 from tests.support.hub.loopback import report
 from tests.support.hub.registry import Connected, fleet
 from tests.vectors import KUBEEDGE

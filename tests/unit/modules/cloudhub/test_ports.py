@@ -14,11 +14,11 @@ from beehive.environment import Environment
 from beehive.errors import RuntimeFailedError
 from beehive.journal import Journal
 from modules.clients.net.transports import abort
-from modules.cloudhub import pki
 from modules.cloudhub.config import Config, Https, Websocket
-from modules.cloudhub.fair_queue import Capacity
-from modules.cloudhub.listener import Listener
+from modules.cloudhub.credentials import pki
 from modules.cloudhub.module import CloudHub
+from modules.cloudhub.ports.fair_queue import Capacity
+from modules.cloudhub.ports.listener import Listener
 from tests.support.fakes.peers import alone
 from tests.support.hub.certificates import certificate, client, csr
 from tests.support.hub.loopback import hub

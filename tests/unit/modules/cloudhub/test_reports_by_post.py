@@ -13,7 +13,8 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.kubernetes import ListNodes, Nodes
 from modules.clients.net.transports import abort
-from modules.cloudhub import pending_posts, routes
+from modules.cloudhub import pending_posts
+from modules.cloudhub.ports import routes
 from modules.edgehub import identity
 from tests.support.fakes.jobs import a_node
 from tests.support.hub.certificates import client

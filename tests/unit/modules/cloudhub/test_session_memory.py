@@ -9,7 +9,7 @@ import pytest
 from websockets.exceptions import InvalidStatus
 
 from modules.clients.net.transports import abort
-from modules.cloudhub.connection import NodeConnection
+from modules.cloudhub.ports.connection import NodeConnection
 from tests.support.hub.loopback import hub, raw
 from tests.support.tools.waiting import until
 

@@ -14,7 +14,7 @@ from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
 from beehive_cli.rollout import actions, plan
 from modules.rollout.plan.jobs import ratio
-from modules.rollout.plan.spread import ShuffledNodes, Spread, place_of
+from modules.rollout.plan.nodes.spread import ShuffledNodes, Spread, place_of
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.simulation import RolloutSimulation, job_size
 from tests.support.samples.noderollouts import REST, decoded, manifest

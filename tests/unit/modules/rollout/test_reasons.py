@@ -15,9 +15,10 @@ from beehive.api.objects.nodeupgradejob import IN_PROGRESS
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive_cli.rollout import actions
-from modules.rollout.plan import classify, model
-from modules.rollout.plan.claims import claims
+from modules.rollout.plan import model
 from modules.rollout.plan.model import CheckResult, Observed
+from modules.rollout.plan.nodes import classify
+from modules.rollout.plan.nodes.claims import claims
 from modules.rollout.plan.planner import decide, take_snapshot
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD

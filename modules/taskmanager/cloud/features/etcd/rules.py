@@ -1,9 +1,9 @@
 """The gates that protect etcd's quorum.
 
 A server, which is an etcd Node or a control plane, starts only if it can take the turn to go down
-(`modules/rules/etcd_turn.py`). An etcd Node also needs a verdict that allows it. That must come from a probe that began after
-the node became Pending and after the previous server had finished. An older one could count a member that has stopped
-since.
+(`modules/rules/etcd_turn.py`). An etcd Node also needs a verdict that allows it. That must come from a probe that began
+after the node became Pending and after the previous server had finished. An older one could count a member that has
+stopped since.
 
 If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
 reports that it is free, which requeues it.

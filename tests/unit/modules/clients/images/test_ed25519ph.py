@@ -3,7 +3,7 @@
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from modules.clients.images.ed25519ph import verifies
+from modules.clients.images.cosign.ed25519ph import verifies
 
 KEY = bytes.fromhex("ec172b93ad5e563bf4932c70e1245034c35467ef2efd4d64ebf819683467e2bf")
 SIGNATURE = bytes.fromhex(

@@ -15,7 +15,7 @@ import pytest
 from beehive.errors import RejectedError, UnavailableError
 from beehive_demo.images import Files, write_layout
 from modules.clients.images import ArchiveSource, Fetched, LayoutSource, Source, WantedFile, fetch, resolve
-from modules.clients.images import install as place_module
+from modules.clients.images.extraction import install as place_module
 from tests import TOP
 from tests.support.upgrader.image_builder import (
     KEADM,

@@ -177,7 +177,7 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
 
 @pytest.mark.parametrize("agent", [CURRENT, SIXTH])
 def test_large_stage_times_a_sample_of_its_hosts(monkeypatch, agent):
-    monkeypatch.setattr("modules.rollout.plan.verdicts._MAX_TIMED", 8)
+    monkeypatch.setattr("modules.rollout.plan.soaks.verdicts._MAX_TIMED", 8)
     sim = RolloutSimulation(32)
     for host in sim.hosts.values():
         host.agent = agent

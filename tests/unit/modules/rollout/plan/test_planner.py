@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from beehive.api.objects.noderollout import RolloutStatus
 from beehive_cli.rollout import actions
-from modules.rollout.plan import observe
-from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import CheckResult
+from modules.rollout.plan.nodes import observe
+from modules.rollout.plan.nodes.classify import Snapshot
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.hosts import FIRST, Program
 from tests.support.rollouts.simulation import RolloutSimulation, job_size

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from beehive import config as configuration
 from beehive.errors import ConfigError, RejectedError
 from modules.clients.images import Access, RegistrySource, resolve
+from modules.clients.images.cosign.signatures import SignatureError, Signers, check_signed
 from modules.clients.images.request import Evidence
-from modules.clients.images.signatures import SignatureError, Signers, check_signed
 from modules.clients.oci.registry import Tls
 from modules.upgrader.config import Config, Images, Provider, from_json, to_json
 from modules.upgrader.keadm import main

@@ -1,0 +1,1 @@
+"""Find and verify an image's cosign signatures."""

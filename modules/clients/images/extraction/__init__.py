@@ -1,0 +1,1 @@
+"""Get files out of untrusted layers, check them, and install them."""

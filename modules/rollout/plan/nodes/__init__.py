@@ -1,0 +1,1 @@
+"""What each node runs, which rollout and stage it belongs to, and which state it therefore has."""

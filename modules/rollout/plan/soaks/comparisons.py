@@ -1,0 +1,226 @@
+"""Decide whether an upgraded host's failure is the release's fault, and keep the result in the status.
+
+The result must be kept, because the hosts with which a failure was compared get the release later.
+"""
+
+from collections.abc import Sequence
+from functools import cached_property
+from heapq import nsmallest
+from itertools import takewhile
+
+from msgspec.structs import replace
+
+from beehive.api.nodes.inventory import BURST_LENGTHS, CRASHES, ChangeCounts, Health, is_connected
+from beehive.api.objects import noderollout as api
+from beehive.api.objects.noderollout import Comparison
+from beehive.api.values.version import same
+from modules.rollout.plan.nodes.classify import IN_PROGRESS, UPDATED, Snapshot
+from modules.rollout.plan.nodes.observe import ObservedNode
+from modules.rules.soak import failure_history, running_time
+from modules.rules.soak.usual_rate import CHANCE, count_excess
+
+_MAX_KEPT = 500
+_MAX_OTHERS = 20
+_ANSWER_TIMEOUT = 90
+"""Seconds after which a connected host that has not answered gives nothing to compare with."""
+
+
+def list_unchanged(snapshot: Snapshot) -> list[str]:
+    """Return some connected hosts that lack the release. They are the same ones in each pass, as far as possible."""
+    if snapshot.unchanged is None:
+        groups = (names for state, names in snapshot.index.by_state.items() if state not in (UPDATED, IN_PROGRESS))
+        online = snapshot.observed.online
+        nodes = snapshot.nodes
+        # The agents have yet to reconnect to a new leader, while their Nodes still show them as connected.
+        present = (name for names in groups for name in names if name in online or is_connected(nodes[name].node))
+        version = snapshot.status.version
+        snapshot.unchanged = [
+            name for name in nsmallest(_MAX_OTHERS, present) if not same(nodes[name].version, version)
+        ]
+    return snapshot.unchanged
+
+
+def list_witnesses(snapshot: Snapshot) -> list[str]:
+    """Return those of them that can be asked for their failures. What an abandoned release does excuses nothing."""
+    healths = ((name, snapshot.nodes[name].health) for name in list_unchanged(snapshot))
+    return [name for name, health in healths if health and health.keeps_counts and not snapshot.find_way_back(name)]
+
+
+def update(snapshot: Snapshot) -> dict[str, Comparison]:
+    """Return the comparisons by node, with the failures that the hosts have reported since the last pass."""
+    updated = snapshot.index.by_state[UPDATED]
+    kept = {stored.name: stored for stored in snapshot.status.comparisons or () if stored.name in updated}
+    healths = ((name, snapshot.nodes[name].health) for name in sorted(snapshot.facts.troubled & updated))
+    failed = {name: health for name, health in healths if health and health.failure_kind in failure_history.FAULTS}
+    kept |= {name: replace(kept[name], asked_at=0) for name in kept.keys() - failed.keys()}
+    if failed and not snapshot.status.failure:
+        _compare_all(snapshot, kept, failed)
+    return {name: _note_decision(snapshot, entry) if entry.needs_person else entry for name, entry in kept.items()}
+
+
+def _compare_all(snapshot: Snapshot, kept: dict[str, Comparison], failed: dict[str, Health]) -> None:
+    judge = _Judge(snapshot, kept, failed)
+    for name, health in failed.items():
+        if name in kept or len(kept) < _MAX_KEPT:
+            kept[name] = judge.compare(kept.get(name) or Comparison(name=name), snapshot.nodes[name], health)
+
+    # The hosts for which the status has no room share the result of most others.
+    typical = sorted(kept.values(), key=lambda entry: (entry.is_blamed, not entry.excuse))[len(kept) // 2]
+    for name in sorted(failed.keys() - kept.keys()):
+        kept[name] = _note_recovery(snapshot, replace(typical, name=name), failed[name])
+
+
+def _note_decision(snapshot: Snapshot, entry: Comparison) -> Comparison:
+    """End the wait for a person with a promotion, or once the stage that it holds has passed within its tolerance."""
+    status = snapshot.status
+    if status.stage and api.is_promoted(snapshot.rollout, status, status.stage):
+        return replace(entry, needs_person=False, is_accepted=True)
+    holds_stage = entry.outages > 1 or snapshot.index.nodes[entry.name].stage in (status.stage, None)
+    return entry if status.stage and holds_stage else replace(entry, needs_person=False)
+
+
+def for_status(snapshot: Snapshot) -> tuple[Comparison, ...] | None:
+    return tuple(snapshot.comparisons.values())[:_MAX_KEPT] or None
+
+
+def find_missing_seconds(snapshot: Snapshot, entry: Comparison, counts: ChangeCounts) -> int:
+    """Return the running time that ends a host's doubt, by the soak of its stage, or without one by the longest."""
+    soaks = {stage.name: stage.soak_seconds for stage in snapshot.rollout.spec.all_stages()}
+    soak = soaks.get(snapshot.index.nodes[entry.name].stage or "") or snapshot.longest_soak
+    return failure_history.missing_seconds(counts, entry.shared, soak)
+
+
+def _note_recovery(snapshot: Snapshot, entry: Comparison, health: Health) -> Comparison:
+    if health.counts is None:
+        return entry
+    entry = replace(entry, is_predicted=not entry.is_blamed and failure_history.is_predicted(health.counts))
+    if entry.is_blamed:
+        return replace(entry, recovered=running_time.missing_recovery(health.counts, snapshot.longest_soak) <= 0)
+    is_clean = not entry.needs_person and find_missing_seconds(snapshot, entry, health.counts) <= 0
+    return replace(entry, recovered=is_clean and (entry.recovered or not health.is_broken))
+
+
+class _Judge:
+    """Compares the new failures of one pass."""
+
+    def __init__(self, snapshot: Snapshot, stored: dict[str, Comparison], failed: dict[str, Health]) -> None:
+        self._snapshot = snapshot
+        self._now = snapshot.observed.now
+        self._others = list(filter(None, (snapshot.nodes[name].health for name in list_witnesses(snapshot))))
+        self._crashed_hosts = sum(
+            health.counts.since.crashes > (stored[name].shared.get(CRASHES, 0) if name in stored else 0)
+            for name, health in failed.items()
+            if health.counts
+        )
+
+    def compare(self, entry: Comparison, seen: ObservedNode, health: Health) -> Comparison:
+        if not seen.can_answer:
+            return replace(entry, asked_at=0)
+        asked_at = max(entry.asked_at or int(self._now), int(self._snapshot.observed.since))
+        is_overdue = self._now >= asked_at + _ANSWER_TIMEOUT
+        if health.counts is None:
+            if entry.counted or entry.is_blamed:
+                return entry
+            return replace(entry, asked_at=0 if is_overdue else asked_at, is_blamed=is_overdue)
+        counted = {kind: getattr(health.counts.since, kind) for kind in failure_history.FAULTS}
+        if counted != entry.counted:
+            # Another host may notice the same outage a little later.
+            began = min([asked_at, *failure_history.list_times(health, *failure_history.FAULTS)[-1:]])
+            known_at = began + failure_history.SAME_TIME
+            others = [other for other in self._others if other.counts and other.asked_at >= known_at]
+            peers = self._list_peers(entry.name)
+            awaits_peers = bool(peers) and (self._now < known_at or any(peer.owes_counts for peer in peers))
+            if (len(others) < len(self._others) or awaits_peers) and not is_overdue:
+                return replace(entry, asked_at=asked_at)
+            entry = _with_history(self._decide(entry, health, others, peers), health.counts)
+            entry = replace(entry, counted=counted, recovered=False, is_accepted=False)
+        return _note_recovery(self._snapshot, replace(entry, asked_at=0), health)
+
+    def _list_peers(self, name: str) -> list[Health]:
+        """Return the hosts that can show an outage once no host without the release can.
+
+        The hosts that have passed a soak are compared with those that have not, and the other way round.
+        """
+        return [] if self._others else self._peers[self._snapshot.index.nodes[name].stage not in self._soaked_stages]
+
+    @cached_property
+    def _soaked_stages(self) -> set[str]:
+        current = self._snapshot.status.stage
+        stages = self._snapshot.rollout.spec.all_stages() if current else ()
+        return {stage.name for stage in takewhile(lambda stage: stage.name != current, stages) if stage.soak_seconds}
+
+    @cached_property
+    def _peers(self) -> dict[bool, list[Health]]:
+        """Some connected hosts with the release, by whether their stage has passed a soak."""
+        snapshot = self._snapshot
+        peers: dict[bool, list[Health]] = {True: [], False: []}
+        for name in sorted(snapshot.index.by_state[UPDATED]) if self._soaked_stages else ():
+            seen = snapshot.nodes[name]
+            group = peers[snapshot.index.nodes[name].stage in self._soaked_stages]
+            if seen.can_answer and seen.health and len(group) < _MAX_OTHERS:
+                group.append(seen.health)
+        return peers
+
+    def _decide(
+        self, entry: Comparison, health: Health, others: Sequence[Health], peers: Sequence[Health]
+    ) -> Comparison:
+        """Blame the release unless each new failure has an excuse. An excuse does not end an earlier blame."""
+        assert health.counts
+        has_unanswered = len(others) < len(self._others)
+        # An agent of 0.7.0 counts no failures by kind, which does not show that it has had none.
+        others = [other for other in others if other.counts and other.counts.since.detailed_seconds]
+        witnesses, for_outage = (peers, failure_history.NOT_COMPARED) if peers else (others, failure_history.SHARED)
+        shared = dict(entry.shared)
+        needs_person = entry.needs_person
+        excuses = []
+        for kind in failure_history.FAULTS:
+            new = getattr(health.counts.since, kind) - entry.counted.get(kind, 0)
+            if new <= 0:
+                continue
+            alike = failure_history.count_shared(kind, new, health, witnesses)
+            shared[kind] = shared.get(kind, 0) + alike
+            if alike == new:
+                excuses.append(for_outage)
+            # The failures of an outage are no history of the hosts that have shared it.
+            elif match := self._find_history(kind, health.counts, shared[kind], () if shared[kind] else others):
+                excuse, history = match
+                excuses.append(excuse)
+                needs_person |= not history.is_habit
+            else:
+                is_unknown = failure_history.cannot_compare(kind, health, others, has_unanswered=has_unanswered)
+                excuses.append(failure_history.NOT_COMPARED if is_unknown else "")
+        if not excuses and entry.counted:  # A power cut has lost some counts.
+            return entry
+        if not excuses or not all(excuses) or (entry.is_blamed and not entry.recovered):
+            return replace(entry, shared=shared, is_blamed=True, excuse=None, needs_person=False)
+        if sum(shared.values()) > sum(entry.shared.values()):
+            entry = _note_outage(entry, health.counts)
+            needs_person |= entry.outages > 1
+        return replace(entry, shared=shared, is_blamed=False, excuse=excuses[-1], needs_person=needs_person)
+
+    def _find_history(
+        self, kind: str, counts: ChangeCounts, shared: int, others: Sequence[Health]
+    ) -> tuple[str, failure_history.History] | None:
+        """Return the excuse and the history that may explain the host's failures, a habit if there is one."""
+        fleet_seconds = counts.since.seconds * len(self._snapshot.index.by_state[UPDATED])
+        matches = []
+        for excuse, history in failure_history.list_histories(kind, counts, others):
+            # One crash on each canary may be chance for each of them, but not for all together.
+            excess = count_excess(self._crashed_hosts, fleet_seconds, history.failures, history.seconds)
+            if history.may_explain(counts.since, shared) and (kind != CRASHES or excess <= CHANCE):
+                matches.append((excuse, history))
+        return max(matches, key=lambda match: match[1].is_habit, default=None)
+
+
+def _note_outage(entry: Comparison, counts: ChangeCounts) -> Comparison:
+    """Count a shared failure as a further outage, unless the host has hardly worked since the last one."""
+    failed_after = counts.since.seconds - counts.clean_seconds
+    is_further = not entry.outages or failed_after > entry.outage_after + BURST_LENGTHS[0]
+    return replace(entry, outages=entry.outages + is_further, outage_after=failed_after)
+
+
+def _with_history(entry: Comparison, counts: ChangeCounts) -> Comparison:
+    """Keep what the failures were compared with, for `beehive rollout describe`."""
+    histories = (failure_history.History.of(kind, counts.past) for kind in failure_history.FAULTS)
+    earlier = {history.kind: history.occasions or 1 for history in histories if history.failures}
+    return replace(entry, earlier=earlier, earlier_days=(counts.past.seconds + counts.past.away) // running_time.DAY)

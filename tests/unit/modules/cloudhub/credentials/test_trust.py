@@ -1,0 +1,178 @@
+"""Whatever happens to one of its Secrets, the hub admits no revoked host and silently loses no other."""
+
+import asyncio
+import base64
+import hashlib
+import json
+from unittest.mock import Mock
+
+import pytest
+from websockets.exceptions import InvalidStatus
+
+from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
+from beehive.environment import Environment
+from beehive.errors import RejectedError
+from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PutSecret, RecordEvent, SecretChanged, Unreachable
+from beehive_cli.token.pki_admin import PkiAdmin, read_backup
+from modules.cloudhub.config import Secrets as Names
+from modules.cloudhub.credentials import pki, trust, trust_monitor
+from modules.cloudhub.credentials.secret_store import RESTORED, SecretStore
+from tests.support.fakes.jobs import a_node
+from tests.support.hub.loopback import Secrets, hub, raw
+from tests.support.tools.waiting import until
+
+CA, SERVER, REVOKED = "beehive-ca", "beehive-hub", "beehive-revoked"
+NOW = 1_800_000_000.0
+
+
+def store(secrets):
+    async def ask(request):
+        return secrets.put(request) if isinstance(request, PutSecret) else secrets.get(request)
+
+    return SecretStore(ask, Names())
+
+
+def admin(secrets):
+    return PkiAdmin(store(secrets), Environment())
+
+
+def node_that_trusts(name, secrets):
+    digest = hashlib.sha256(secrets.stored[CA][1]["cadata"]).hexdigest()
+    return a_node(name, annotations={INVENTORY: encoded(Inventory(trusted_cas=(digest,)))})
+
+
+async def join_two_and_revoke_one(cloud, directory):
+    await cloud.lead()
+    for name in ("good", "stolen"):
+        await cloud.join(name, directory / name)
+    await cloud.revoke("stolen")
+
+
+async def assert_admits_only(cloud, directory, *names):
+    for name in names:
+        await (await raw(cloud.server, directory / name)).close()
+    with pytest.raises(InvalidStatus) as refusal:
+        await raw(cloud.server, directory / "stolen")
+    assert b"revoked" in refusal.value.response.body
+
+
+def spoil(cloud, name, how):
+    secrets = cloud.secrets
+    if how == "missing":
+        del secrets.stored[name]
+    elif how == "refused":
+        cloud.peers.answer(GetSecret, lambda asked: Unreachable("403") if asked.name == name else secrets.get(asked))
+    else:
+        damaged = dict.fromkeys(secrets.stored[name][1], b"?")
+        secrets.write(name, {"empty": {}, "stale": {"revoked": b"[]"}, "damaged": damaged}[how])
+    cloud.peers.publish(SecretChanged(name=name))
+
+
+FAULTS = [(name, how) for name in (CA, REVOKED) for how in ("missing", "empty", "damaged", "refused")]
+FAULTS += [(REVOKED, "stale"), (SERVER, "damaged"), (SERVER, "refused")]
+
+
+@pytest.mark.parametrize(("name", "how"), FAULTS)
+async def test_running_hub_keeps_what_it_knows_and_says_so(tmp_path, name, how):
+    async with hub(tmp_path) as cloud:
+        await join_two_and_revoke_one(cloud, tmp_path)
+        before = cloud.secrets.stored[name][1]
+        spoil(cloud, name, how)
+        if how == "refused":
+            await until(lambda: cloud.counted("keyring_failures"), "the failure is counted and logged")
+        else:
+            expected = (name, "SecretDamaged" if how == "damaged" else "SecretRestored")
+            if how != "damaged":
+                await until(lambda: RESTORED in cloud.secrets.get(GetSecret(name=name)).data, "it is written back")
+                assert before.items() <= cloud.secrets.stored[name][1].items()
+                cloud.peers.publish(SecretChanged(name=name))
+            await until(lambda: expected in [(e.name, e.reason) for e in cloud.peers.all_of(RecordEvent)], "the Event")
+        await assert_admits_only(cloud, tmp_path, "good")
+
+
+@pytest.mark.parametrize("name", [REVOKED, SERVER])
+@pytest.mark.parametrize("how", ["missing", "empty", "stale", "damaged", "refused"])
+async def test_starting_hub_admits_no_revoked_host(tmp_path, name, how):
+    async with hub(tmp_path) as first:
+        await join_two_and_revoke_one(first, tmp_path)
+    async with hub(tmp_path, first.secrets) as cloud:
+        spoil(cloud, name, how)
+        if how in ("damaged", "refused"):
+            cloud.grant(600)
+            await until(lambda: "its certificates" in cloud.peers.module.waits_for, "it says why it waits")
+            assert not (await cloud.online()).open_since
+        else:
+            await cloud.lead()
+            await assert_admits_only(cloud, tmp_path, "good")
+
+
+def saved(secrets, file):
+    encoded = (
+        {key: base64.b64encode(one).decode() for key, one in data.items()} for _, data in secrets.stored.values()
+    )
+    file.write_text(json.dumps({"kind": "List", "items": [{"kind": "Secret", "data": data} for data in encoded]}))
+    with file.open("rb") as opened:
+        return read_backup(opened)
+
+
+@pytest.mark.parametrize("rotated", [False, True])
+async def test_hosts_of_a_lost_ca_are_named_and_return_with_its_backup(tmp_path, rotated):
+    async with hub(tmp_path) as first:
+        await join_two_and_revoke_one(first, tmp_path)
+    nodes = Nodes((node_that_trusts("good", first.secrets), a_node("without-agent")))
+    if rotated:
+        await admin(first.secrets).rotate()
+    async with hub(tmp_path) as cloud:
+        cloud.peers.answer(ListNodes, lambda _: nodes)
+        await cloud.lead()
+        event = await cloud.peers.receive(RecordEvent)
+        assert event.reason == "HostsLockedOut"
+        assert event.note.endswith("that they trust: good. Remedy: beehive ca restore BACKUP.yaml")
+        assert REVOKED not in cloud.secrets.stored
+        await cloud.join("meanwhile", tmp_path / "meanwhile")
+    if rotated:
+        await admin(cloud.secrets).rotate()
+    backup = saved(first.secrets, tmp_path / "backup.json")
+    assert await admin(cloud.secrets).restore(*backup) == await admin(cloud.secrets).restore(*backup)
+    async with hub(tmp_path, cloud.secrets) as cloud:
+        await cloud.lead()
+        await assert_admits_only(cloud, tmp_path, "good", "meanwhile")
+    stored = {name: data for name, (_, data) in cloud.secrets.stored.items()}
+    assert list(trust.problems(Names(), stored, nodes.items, NOW)) == []
+
+
+async def test_large_fleet_is_compared_less_often_but_at_once_when_a_secret_changes(tmp_path, monkeypatch):
+    monkeypatch.setattr(trust_monitor, "_PERIOD", 0.05)
+    listed = Mock(return_value=Nodes(()))
+    async with hub(tmp_path) as cloud:
+        cloud.peers.answer(ListNodes, listed)
+        await cloud.lead()
+        await until(lambda: listed.call_count >= 5, "a small fleet is compared repeatedly")
+        listed.return_value, before = Nodes((a_node("a"),) * 100_000), listed.call_count
+        await until(lambda: listed.call_count > before, "the large fleet is compared")
+        await asyncio.sleep(1)
+        assert listed.call_count == before + 1
+        cloud.peers.publish(SecretChanged(name=CA))
+        await until(lambda: listed.call_count > before + 1, "the change is compared")
+
+
+async def test_neither_a_command_nor_an_outdated_hub_replaces_a_lost_ca():
+    secrets = Secrets()
+    retired = await store(secrets).authority(NOW)
+    current = await store(secrets).change_authority(lambda old: pki.retire(pki.rotate(old, NOW)))
+    await store(secrets).server(current.ca, ("hub.test",), NOW)
+    del secrets.stored[CA]
+    for attempt in (store(secrets).authority(NOW, retired), admin(secrets).create("", 1, 60), admin(secrets).rotate()):
+        with pytest.raises(RejectedError, match="beehive ca restore"):
+            await attempt
+    assert await store(secrets).authority(NOW, current) == current
+    stored = {name: await store(secrets).read(name) for name in (CA, SERVER, REVOKED)}
+    assert [len(list(trust.problems(Names(), stored, (), NOW + hours * 3600))) for hours in (23, 25)] == [1, 0]
+
+
+@pytest.mark.parametrize("text", ["", "hunter2: [", "hunter2", "{kind: Secret, data: {cakeydata: hunter2}}"])
+def test_wrong_backup_is_refused_without_quoting_it(tmp_path, text):
+    (tmp_path / "file").write_text(text)
+    with (tmp_path / "file").open("rb") as file, pytest.raises(RejectedError, match="kubectl get secret") as refusal:
+        read_backup(file)
+    assert "hunter2" not in str(refusal.value).replace(str(tmp_path), "")
