@@ -10,10 +10,12 @@ from typing import Any
 
 import msgspec
 
-from beehive.api.objects.nodeupgradejob import ActionResult
 from beehive.messages import tasks, wire
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
+from tests.compat.internals import internal
 from tests.compat.released import source_is_at_least
+
+ActionResult = internal("beehive.api.nodeupgradejob:ActionResult")
 
 NOW = 1_790_000_000.25
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -72,7 +74,8 @@ def written() -> dict[str, str]:
 
 
 def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
-    from beehive.api.nodes.inventory import Inventory, TargetInfo  # noqa: PLC0415
+    Inventory = internal("beehive.api.inventory:Inventory")  # noqa: N806
+    TargetInfo = internal("beehive.api.inventory:TargetInfo")  # noqa: N806
 
     named, job = msgspec.structs.replace(spec, target="kubelet"), {"job": "north", "uid": UID}
     back = msgspec.structs.replace(named, rollback=True)
@@ -99,8 +102,11 @@ def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to
 
 
 def _added_in_0_3(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
-    from beehive.api.objects.kind_specs import ConfigUpdate, Pull, Reboot  # noqa: PLC0415
-    from beehive.api.objects.nodeupgradejob import Build, ImageResult  # noqa: PLC0415
+    Build = internal("beehive.api.nodeupgradejob:Build")  # noqa: N806
+    ImageResult = internal("beehive.api.nodeupgradejob:ImageResult")  # noqa: N806
+    ConfigUpdate = internal("beehive.api.work:ConfigUpdate")  # noqa: N806
+    Pull = internal("beehive.api.work:Pull")  # noqa: N806
+    Reboot = internal("beehive.api.work:Reboot")  # noqa: N806
 
     def start(**fields: Any) -> bytes:
         return wire.to_edge(StartTask(**attempt, spec=msgspec.structs.replace(spec, **fields), lease_seconds=1.0), *to)

@@ -41,14 +41,41 @@ MOVED: dict[str, str] = {
     "modules.upgrader.agent.boots:_Boot": "modules.upgrader.agent.history:_Stored",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
+MOVED_MODULES: dict[str, str] = {
+    "beehive.api.attention": "modules.rules.attention",
+    "beehive.api.crd": "beehive.api.crd.upgrade_job_crd",
+    "beehive.api.etcd": "beehive.api.objects.etcd",
+    "beehive.api.installation": "beehive.api.nodes.installed_release",
+    "beehive.api.inventory": "beehive.api.nodes.inventory",
+    "beehive.api.last_change": "beehive.api.nodes.last_change",
+    "beehive.api.node": "beehive.api.nodes.node",
+    "beehive.api.noderebootpolicy": "beehive.api.objects.noderebootpolicy",
+    "beehive.api.noderollout": "beehive.api.objects.noderollout",
+    "beehive.api.nodeupgradejob": "beehive.api.objects.nodeupgradejob",
+    "beehive.api.reasons": "beehive.api.objects.reasons",
+    "beehive.api.rollout_records": "beehive.api.nodes.rollout_records",
+    "beehive.api.work": "beehive.api.objects.kind_specs",
+    "beehive.metrics": "beehive.runtime.metrics",
+    "beehive.runtime": "beehive.runtime.process",
+    "modules.cloudhub.revocations": "modules.cloudhub.credentials.revocations",
+    "modules.cloudhub.secret_store": "modules.cloudhub.credentials.secret_store",
+    "modules.cloudhub.tokens": "modules.cloudhub.credentials.tokens",
+    "modules.rollout.plan.claims": "modules.rollout.plan.nodes.claims",
+}
+"""The same for whole Python modules."""
 
 
 def internal(released_name: str) -> Any:
     """The object that was first released under this name. Never use it for a public name: those must not move."""
     name = released_name
-    while name in MOVED:
+    while next_name := _find_next(name):
         if MARK in os.environ:
             with contextlib.suppress(ImportError, AttributeError):
                 return pkgutil.resolve_name(name)
-        name = MOVED[name]
+        name = next_name
     return pkgutil.resolve_name(name)
+
+
+def _find_next(name: str) -> str | None:
+    module, _, member = name.partition(":")
+    return MOVED.get(name) or (f"{MOVED_MODULES[module]}:{member}" if module in MOVED_MODULES else None)

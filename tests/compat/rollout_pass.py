@@ -5,11 +5,13 @@ from pathlib import Path
 
 import msgspec
 
-from beehive.api.nodes.node import Node
-from beehive.api.objects.noderollout import NodeRollout
 from modules.rollout.plan.model import Observed
-from modules.rollout.plan.nodes.claims import claims
 from modules.rollout.plan.planner import decide
+from tests.compat.internals import internal
+
+Node = internal("beehive.api.node:Node")
+NodeRollout = internal("beehive.api.noderollout:NodeRollout")
+claims = internal("modules.rollout.plan.claims:claims")
 
 if __name__ == "__main__":
     shape = tuple[NodeRollout, dict[str, Node], dict[str, str], float]

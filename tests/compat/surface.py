@@ -10,13 +10,14 @@ from typing import Any
 import click
 import yaml
 
-from beehive.api.crd.upgrade_job_crd import crd
-from beehive.api.objects.reasons import REASONS
 from beehive.config import environment_names
-from beehive.runtime.metrics import KERNEL
-from beehive.runtime.process import sections
 from modules.registry import MODULES
 from tests.compat.internals import internal
+
+crd = internal("beehive.api.crd:crd")
+REASONS = internal("beehive.api.reasons:REASONS")
+KERNEL = internal("beehive.metrics:KERNEL")
+sections = internal("beehive.runtime:sections")
 
 
 def facts(top: Path) -> dict[str, list[str]]:
