@@ -1,8 +1,8 @@
 # Three images from the artefacts of `make dist`; `make images` builds them all for amd64 and arm64. If dist/ lacks an
 # artefact of this version and architecture, it is built here.
-#   buildah build --format docker -t beehive:0.9.0 .                                                      the cloud side
-#   buildah build --format docker --target installation-package -t beehive-installation-package:v0.9.0 .   an upgrade source
-#   buildah build --format docker --target agent -t beehive-agent:v0.9.0 .                                 the agent alone
+#   buildah build --format docker -t beehive:0.10.0 .                                                      the cloud side
+#   buildah build --format docker --target installation-package -t beehive-installation-package:v0.10.0 .   an upgrade source
+#   buildah build --format docker --target agent -t beehive-agent:v0.10.0 .                                 the agent alone
 # No program of another architecture runs, so the build needs no emulator.
 # BUILDER is a Debian with Python, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
 # Python nor a shell is used at run time.
@@ -16,7 +16,7 @@ ARG PLATFORM
 ARG NATIVE=linux
 
 FROM --platform=${BUILDPLATFORM:-$NATIVE} ${BUILDER} AS build
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 ARG PLATFORM
 ARG TARGETARCH
 WORKDIR /src
@@ -29,7 +29,7 @@ RUN set -e; mkdir -p dist /tree /empty; \
 
 # The single file is the launcher, a .tar.gz, and that archive's size in 16 digits.
 FROM --platform=${BUILDPLATFORM:-$NATIVE} ${BUILDER} AS build-tool
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 ARG PLATFORM
 ARG TARGETARCH
 WORKDIR /src
@@ -45,7 +45,7 @@ RUN set -e; mkdir -p /tree; \
 # The image from which the chart's DaemonSet installs the agent, and from which the agent upgrades itself: the two parts
 # of the single file, and nothing else.
 FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} scratch AS agent
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 LABEL org.opencontainers.image.title="Beehive agent" \
       org.opencontainers.image.description="Installs and upgrades the agent on edge hosts" \
       org.opencontainers.image.licenses="Apache-2.0" \
@@ -56,7 +56,7 @@ COPY --from=build-tool /tree /usr/local/lib/beehive/package
 # The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and the single file as keadm, which KubeEdge's
 # EdgeCore copies with the image's own sh, sleep and cp. To upgrade EdgeCore, add the new one as /usr/local/bin/edgecore.
 FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} ${BASE} AS installation-package
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 LABEL org.opencontainers.image.title="Beehive installation package" \
       org.opencontainers.image.description="Upgrade source for edge hosts: Beehive's tree, and its host tool as one file" \
       org.opencontainers.image.licenses="Apache-2.0" \
@@ -65,7 +65,7 @@ COPY --from=build /tree /usr/local/lib/beehive/package
 COPY --from=build-tool /keadm /usr/local/bin/keadm
 
 FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} ${BASE} AS cloud
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 LABEL org.opencontainers.image.title="Beehive" \
       org.opencontainers.image.description="Upgrades the agents of edge nodes from one Kubernetes object" \
       org.opencontainers.image.licenses="Apache-2.0" \

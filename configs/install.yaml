@@ -8038,7 +8038,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   podSelector:
     matchLabels:
@@ -8062,7 +8062,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   minAvailable: 1
   selector:
@@ -8087,7 +8087,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 data:
   cloud.yaml: |
     admission:
@@ -8141,7 +8141,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [operations.kubeedge.io]
@@ -8160,7 +8160,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs, imageprepulljobs]
@@ -8192,7 +8192,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [configupdatejobs]
@@ -8326,7 +8326,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local
@@ -8353,7 +8353,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
     beehive/port: metrics
 spec:
   clusterIP: None
@@ -8390,7 +8390,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   replicas: 2
   # Replace one Pod at a time, and always keep one available.
@@ -8405,7 +8405,7 @@ spec:
         app.kubernetes.io/name: beehive
         app.kubernetes.io/component: cloud
         app.kubernetes.io/instance: beehive
-        app.kubernetes.io/version: "0.9.0"
+        app.kubernetes.io/version: "0.10.0"
       annotations:
         checksum/config: 4d439f88abd55a63ea0e31eabf684944a7c8183acda4a9fa9cd1e512da7c4399
     spec:
@@ -8439,7 +8439,7 @@ spec:
         operator: Exists
       containers:
         - name: beehive
-          image: beehive:0.9.0
+          image: beehive:0.10.0
           imagePullPolicy: IfNotPresent
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:

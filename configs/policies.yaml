@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -50,7 +50,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -88,7 +88,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -128,7 +128,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -167,7 +167,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -204,7 +204,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   failurePolicy: Fail
   # The defaults are spelled out, because server-side apply compares this field as a whole.
@@ -243,7 +243,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-crds
   validationActions: [Deny]
@@ -257,7 +257,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-holds
   validationActions: [Deny]
@@ -271,7 +271,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-nodes
   validationActions: [Deny]
@@ -285,7 +285,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-pods
   validationActions: [Deny]
@@ -299,7 +299,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-secrets
   validationActions: [Deny]
@@ -313,7 +313,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   policyName: beehive-webhooks
   validationActions: [Deny]
@@ -327,7 +327,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs, imageprepulljobs]

@@ -83,6 +83,18 @@ if source_is_at_least("0.8.0"):
         "keadm-steady-pods": ("modules.upgrader.attempt.pod_probe:PodProbeSection", ""),
         "keadm-pod-volumes": ("modules.upgrader.attempt.pod_volumes:PodSection", ""),
     }
+if source_is_at_least("0.9.0"):
+    FORMATS |= {
+        "outage": ("beehive.api.outages:Outage", ""),
+        "certificate-identity": ("beehive.api.identities:Identity", ""),
+        "certificate": ("beehive.api.certificates:Certificate", ""),
+        "stray-agent": ("beehive.api.agents:Stray", ""),
+        "pod-guard-report": ("modules.upgrader.pods.guard:Report", ""),
+        "keadm-downtime": ("modules.upgrader.attempt.downtime:DowntimeSection", ""),
+        "keadm-link": ("modules.upgrader.attempt.lost_link:LinkSection", ""),
+        "keadm-renewal": ("modules.upgrader.kinds.reboot.renewal:RenewalSection", ""),
+        "keadm-permission": ("beehive.messages.tasks:StopLease", ""),
+    }
 
 _VARIANTS = 64
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}

@@ -11,11 +11,14 @@ from typing import Any
 import msgspec
 
 from beehive.messages import tasks, wire
-from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.tasks import CancelTask, SendSnapshot, StartTask, TaskReport, TaskSpec
 from tests.compat.internals import internal
 from tests.compat.released import source_is_at_least
 
 ActionResult = internal("beehive.api.nodeupgradejob:ActionResult")
+LeaseRequest = internal("beehive.messages.tasks:Hello")
+ReportAck = internal("beehive.messages.tasks:ReportSeen")
+upgrade_result = internal("beehive.messages.wire:verdict")
 
 NOW = 1_790_000_000.25
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -49,13 +52,13 @@ def written() -> dict[str, str]:
         "down-start-kubeedge": wire.to_legacy_edge(start, *to),
         "down-cancel": wire.to_edge(CancelTask(**attempt, reason="aborted"), *to),
         "down-send-snapshot": wire.to_edge(SendSnapshot(**attempt), *to),
-        "down-report-seen": wire.to_edge(ReportSeen(**attempt, revision=5, lease_seconds=30.0), *to, "message-0"),
+        "down-report-seen": wire.to_edge(ReportAck(**attempt, revision=5, lease_seconds=30.0), *to, "message-0"),
         "down-ca-changed": wire.ca_changed("b" * 64, *stamp),
         "down-error": wire.answer(asked, wire.ERROR, "not known here", *stamp),
         "up-report-final": wire.to_cloud(final, *to),
         "up-report-waiting": wire.to_cloud(waiting, *to),
         "up-report-kubeedge": wire.to_legacy_cloud(final, failed, *to),
-        "up-hello": wire.to_cloud(Hello(**attempt, action="Upgrade"), *to),
+        "up-hello": wire.to_cloud(LeaseRequest(**attempt, action="Upgrade"), *to),
         "up-keepalive": wire.keepalive(*stamp),
         "up-response": wire.answer(asked, wire.RESPONSE, "ack", *stamp),
         "up-other-task": wire.legacy_status(
@@ -131,7 +134,7 @@ def _added_in_0_3(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to
 def read(name: str, frame: str) -> Any:
     """What the receiver understands, as a JSON value."""
     if name.startswith("post"):
-        return json.loads(msgspec.json.encode(wire.verdict(frame.encode(), NOW)))
+        return json.loads(msgspec.json.encode(upgrade_result(frame.encode(), NOW)))
     message = wire.from_edge(frame.encode(), "edge-1") if name.startswith("up") else wire.from_cloud(frame.encode())
     if name == "up-inventory":
         message = wire.inventory_in(message.body)

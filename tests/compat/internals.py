@@ -39,12 +39,18 @@ MOVED: dict[str, str] = {
     "modules.installer.pod.trial:_Saved": "beehive_cli.installer.pod.trial:_Saved",
     "modules.installer.pod.trial:_Refusal": "beehive_cli.installer.pod.trial:_Refusal",
     "modules.upgrader.agent.boots:_Boot": "modules.upgrader.agent.history:_Stored",
+    "beehive.messages.tasks:Hello": "beehive.messages.tasks:LeaseRequest",
+    "beehive.messages.tasks:ReportSeen": "beehive.messages.tasks:ReportAck",
+    "beehive.messages.wire:verdict": "beehive.messages.wire:upgrade_result",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
 MOVED_MODULES: dict[str, str] = {
+    "beehive.api.agents": "beehive.api.nodes.stray_agents",
     "beehive.api.attention": "modules.rules.attention",
+    "beehive.api.certificates": "beehive.api.nodes.certificates",
     "beehive.api.crd": "beehive.api.crd.upgrade_job_crd",
     "beehive.api.etcd": "beehive.api.objects.etcd",
+    "beehive.api.identities": "beehive.api.nodes.identities",
     "beehive.api.installation": "beehive.api.nodes.installed_release",
     "beehive.api.inventory": "beehive.api.nodes.inventory",
     "beehive.api.last_change": "beehive.api.nodes.last_change",
@@ -52,6 +58,7 @@ MOVED_MODULES: dict[str, str] = {
     "beehive.api.noderebootpolicy": "beehive.api.objects.noderebootpolicy",
     "beehive.api.noderollout": "beehive.api.objects.noderollout",
     "beehive.api.nodeupgradejob": "beehive.api.objects.nodeupgradejob",
+    "beehive.api.outages": "beehive.api.nodes.outages",
     "beehive.api.reasons": "beehive.api.objects.reasons",
     "beehive.api.rollout_records": "beehive.api.nodes.rollout_records",
     "beehive.api.work": "beehive.api.objects.kind_specs",
@@ -66,7 +73,7 @@ MOVED_MODULES: dict[str, str] = {
 
 
 def internal(released_name: str) -> Any:
-    """The object that was first released under this name. Never use it for a public name: those must not move."""
+    """The object that was first released under this name."""
     name = released_name
     while next_name := _find_next(name):
         if MARK in os.environ:

@@ -4,6 +4,7 @@ In those tests this file is a pytest plugin, and imports the release's code. It 
 and at the end, and the jobs of an API server before that is removed.
 """
 
+import importlib
 import json
 import os
 import shutil
@@ -37,6 +38,12 @@ _FILES = (
     "etc/kubeedge/**/unfinished.json",
 )
 _JOBS = ("imageprepulljobs", "configupdatejobs", "noderebootjobs")
+_DEMOS = {
+    "cmd/beehive_demo": "beehive_demo",
+    "cmd/beehive_cli/demo": "beehive_cli.demo",
+    "modules/demo": "modules.demo",
+}
+"""The directories in which the releases have the demo, with its package."""
 
 
 def record(released, directory):
@@ -79,11 +86,10 @@ def _record(monkeypatch, tmp_path):
     before(Machine, "power_on", lambda machine: copy_files(machine.mount(), "boot"))
     before(Machine, "remove", lambda machine: copy_files(machine.root, "end"))
     before(ApiServer, "remove", lambda server: copy_jobs(server.kubeconfig))
-    try:
-        from beehive_demo.cluster import Cluster  # noqa: PLC0415
-    except ImportError:  # Releases up to 0.5.0 have it there.
-        from modules.demo.cluster import Cluster  # noqa: PLC0415
-    before(Cluster, "end", lambda cluster: copy_jobs(cluster.directory / "kubeconfig"))
+    # The tests run in the release's clone. A mere import could find today's demo instead.
+    demo = next(name for path, name in _DEMOS.items() if Path(path, "cluster.py").exists())
+    cluster_type = importlib.import_module(f"{demo}.cluster").Cluster
+    before(cluster_type, "end", lambda cluster: copy_jobs(cluster.directory / "kubeconfig"))
     yield
     for state in sorted(tmp_path.rglob("var/lib/beehive")):
         copy_files(state.parents[2], "end")

@@ -42,6 +42,7 @@ RELEASES = (
     Release("0.6.0", "2c1ac133"),
     Release("0.7.0", "515a5c73"),
     Release("0.8.0", "f83dc9e5"),
+    Release("0.9.0", "300dd2f3"),
 )
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES

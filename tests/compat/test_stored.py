@@ -9,6 +9,7 @@ import pytest
 
 from beehive.api.nodes.node import Node
 from beehive.api.v1alpha1.convert import converted
+from beehive.environment import from_rfc3339
 from tests.compat import formats, frames
 from tests.compat.internals import internal
 from tests.compat.released import FIRST, RELEASES, MissingCommitError, Released
@@ -20,7 +21,9 @@ def secret(release, name):
 
 
 def recorded_at(release):
-    return release.recorded(f"{IDENTITY}/identity.json")["ends"] - 365 * 86400 + 3600
+    """Return a time soon after the recording."""
+    job = release.recorded("cluster/job-succeeded.v1alpha2.json")
+    return from_rfc3339(job["metadata"]["creationTimestamp"]) + 3600
 
 
 IDENTITY = "disk/rolled-back/etc/beehive/pki"
