@@ -5,7 +5,6 @@ and merge keys. Plain scalars have the types that Go's YAML library gives them, 
 is a number.
 """
 
-import codecs
 import contextlib
 import json
 import re
@@ -13,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
+import webencodings
 import yaml
 
 from beehive import files
@@ -24,6 +24,9 @@ MAX_VALUES = 500_000
 """The maximum number of values in a file. An alias counts as often as it is expanded, and so does each 64 bytes of
 text.
 """
+
+NOT_UTF8 = "is not UTF-8 text; save the file as UTF-8"
+"""The rest of a sentence about a value that `is_garbled`."""
 
 _TOO_DEEP = f"it is nested too deeply (more than {MAX_DEPTH} levels)"
 _TAG = "tag:yaml.org,2002:"
@@ -83,8 +86,18 @@ def read_text(file: BinaryIO) -> str:
         data = files.read_stream(file, MAX_BYTES)
     except files.TooLargeError as error:
         raise DocumentError(f"{error.strerror}, or split it") from None
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+    return decode(data)
+
+
+def decode(data: bytes, errors: str = "replace") -> str:
+    """Return the text of a file that a person has saved. It is UTF-8 unless its byte order mark says otherwise."""
+    text: str = webencodings.decode(data, webencodings.UTF8, errors)[0]
+    return text
+
+
+def is_garbled(text: str) -> bool:
+    """Return whether a decoded text shows that its file has another encoding, so that an error can name that cause."""
+    return "\ufffd" in text or "\0" in text
 
 
 def parse(text: str, *, strict: bool = False) -> list[yaml.Node]:

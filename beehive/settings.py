@@ -218,9 +218,9 @@ class Reader:
         except ValueError:
             self.add_problem(where, path, "cannot be read: a number has too many digits")
             return msgspec.UNSET
-        # `documents.read_text` has replaced each invalid byte with this character.
+        # `documents.decode` has replaced each invalid byte with this character.
         if "\ufffd" in str(value):
-            self.add_problem(where, path, "is not UTF-8 text; save the file as UTF-8")
+            self.add_problem(where, path, documents.NOT_UTF8)
             return msgspec.UNSET
         # A single word is accepted in place of a list with one item.
         if kind == tuple[str, ...] and isinstance(value, str) and not re.search(r"[\s,]", value):

@@ -23,6 +23,7 @@ from msgspec import Struct
 
 from beehive.api.nodes.identities import IDENTITY_HEADER, identity_in_certificate
 from beehive.api.nodes.node_certificate import COMMON_NAME_PREFIX, abbreviated
+from beehive.documents import NOT_UTF8, is_garbled
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import Files, read_bytes
@@ -187,8 +188,10 @@ def _checked(cloud_url: str, node_name: str) -> str:
 
 
 def _split(token: str) -> tuple[str, str]:
-    """Return the CA's digest and the bearer token. Ignore the white space, quotes and marks that editors add."""
-    cleaned = re.sub(r"[\s\ufeff\u200b\"']|\\$", "", token, flags=re.MULTILINE)
+    """Return the CA's digest and the bearer token. Ignore the white space and the quotes that editors add."""
+    if is_garbled(token):
+        raise RejectedError(f"the token is in the wrong format: it {NOT_UTF8}")
+    cleaned = re.sub(r"[\s\u200b\"']|\\$", "", token, flags=re.MULTILINE)
     ca_digest, *jwt_parts = cleaned.split(".")
     has_valid_shape = len(ca_digest) == _SHA256_HEX_LENGTH and len(jwt_parts) == 3
     if not has_valid_shape or not re.fullmatch(r"[A-Za-z0-9_=.-]+", cleaned):

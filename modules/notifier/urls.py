@@ -1,12 +1,11 @@
 """Read the file of URLs as people save it, and say what to write in place of a URL from kured. No text quotes a URL."""
 
 import hashlib
-import io
 import re
 from functools import lru_cache
 from pathlib import Path
 
-from beehive.documents import DocumentError, read_text
+from beehive.documents import NOT_UTF8, decode, is_garbled
 from beehive.errors import UnavailableError
 from beehive.files import read_bytes
 
@@ -40,15 +39,13 @@ def read_urls(file: str) -> list[str]:
     """Return the URLs in the file. Raise UnavailableError if it cannot be read."""
     try:
         return urls_in(read_bytes(Path(file)))
-    except (OSError, DocumentError) as error:
-        cause = error.strerror if isinstance(error, OSError) else error
-        raise UnavailableError(f"{file} (notifier.urlsFile) cannot be read: {cause}") from None
+    except OSError as error:
+        raise UnavailableError(f"{file} (notifier.urlsFile) cannot be read: {error.strerror}") from None
 
 
 def urls_in(content: bytes) -> list[str]:
     """Return the lines that are neither empty nor comments, without the quotes around them."""
-    text = read_text(io.BytesIO(content)).replace("\0", "")  # UTF-16 without a byte order mark has these.
-    lines = (_unquoted(line.strip()) for line in text.splitlines())
+    lines = (_unquoted(line.strip()) for line in decode(content).splitlines())
     return list(dict.fromkeys(line for line in lines if line and not line.startswith("#")))
 
 
@@ -64,6 +61,8 @@ def receiver_id(url: str) -> str:
 
 def explain_unknown(url: str) -> str:
     """Say what is wrong with a URL that Apprise refuses, as the rest of a sentence about it."""
+    if is_garbled(url):
+        return NOT_UTF8
     scheme = url.partition(":")[0].partition("+")[0].lower()
     advice = f"; write {_FORMS[scheme]}" if scheme in _FORMS else ""
     return f"is not a URL that Apprise knows{advice}"

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from beehive.api.validation.job_rules import is_text, printable
 from beehive.api.values import limits
-from beehive.documents import DocumentError
+from beehive.documents import NOT_UTF8, DocumentError, is_garbled
 
 _HEADING = re.compile(r"names?|(node|host)(s|[ _-]?names?)?", re.IGNORECASE)
 _NOT_A_NAME = re.compile(rf"{_HEADING.pattern}|(server|device|machine|computer|system|total)s?|sum|id|fqdn")
@@ -194,6 +194,8 @@ def _checked(word: str, line: int, advice: str = "") -> str:
     name = _unqualified(word)
     if _is_name(name):
         return name
+    if is_garbled(word):
+        raise DocumentError(f"it {NOT_UTF8}", line)
     rule = "write it in lower case" if _is_name(name.lower()) else "a name consists of a-z, 0-9, - and dots"
     raise DocumentError(f'"{printable(word)}" is not a node name; {rule}{advice}', line)
 

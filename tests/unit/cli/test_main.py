@@ -131,7 +131,7 @@ def test_binary_token_file_is_rejected(tmp_path: Path, capsys: pytest.CaptureFix
     file = tmp_path / "token"
     file.write_bytes(b"\xff\xfe\x00")
     assert run(["edge", "join", "--cloud", "https://127.0.0.1:1", "--token-file", str(file)]) == EXIT_FAILED
-    assert "the token is in the wrong format" in capsys.readouterr().err
+    assert "the token is in the wrong format: it is not UTF-8 text" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("command", [["--mode", "edge", "--config"], ["config", "check"], ["config", "show"]])

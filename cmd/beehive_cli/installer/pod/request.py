@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import Struct
 
+from beehive.documents import decode
 from beehive.errors import RejectedError
 from beehive.files import read_bytes, read_text
 
@@ -50,5 +51,6 @@ def read(directory: Path, node: str) -> Pod:
     for name in request.files:
         if not _FILE_NAME.fullmatch(name):
             raise RejectedError(f"agent.files: {name[:100]!r} is not a file name; write one like cosign.pub")
-    token = "" if request.uninstall else ".".join(read_text(directory / name).strip() for name in ("ca", "token"))
+    parts = () if request.uninstall else ("ca", "token")
+    token = ".".join(decode(read_bytes(directory / name)).strip() for name in parts)
     return Pod(node, read_text(directory / "uid"), request, token)

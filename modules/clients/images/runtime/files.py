@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 import yaml
 
+from beehive.documents import decode
 from beehive.files import read_bytes
 
 _T = TypeVar("_T")
@@ -70,7 +71,7 @@ def _cause(error: Exception) -> str:
 
 def load_toml(data: bytes) -> dict[str, Any]:
     """Parse TOML."""
-    return tomllib.loads(data.decode("utf-8-sig"))
+    return tomllib.loads(decode(data, "strict"))
 
 
 def load_yaml(data: bytes) -> Any:

@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from beehive.documents import decode
 from beehive.files import read_stream
 from modules.upgrader.host.application.contents import statuses_in
 from modules.upgrader.host.pathset.disk import ancestors
@@ -184,5 +185,5 @@ def _text(place: str) -> str:
     with contextlib.suppress(OSError):
         if stat.S_ISREG(os.lstat(place).st_mode):
             with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
-                return read_stream(file).decode("utf-8-sig", "replace")
+                return decode(read_stream(file))
     return ""

@@ -128,6 +128,15 @@ def test_file_name_cannot_leave_its_directory(tmp_path):
         request.read(tmp_path, "edge-1")
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_token_may_come_from_a_file_that_windows_has_saved(tmp_path, encoding):
+    (tmp_path / "request").write_text("{}")
+    (tmp_path / "uid").write_text("1")
+    (tmp_path / "ca").write_text("digest\r\n", encoding)
+    (tmp_path / "token").write_text("a.b.c\r\n", encoding)
+    assert request.read(tmp_path, "edge-1").token == "digest.a.b.c"
+
+
 def test_another_process_can_undo_a_trial(layout):
     edited, removed, added, link = (layout.etc / name for name in ("edited", "removed", "added", "link"))
     edited.write_bytes(b"\xff")

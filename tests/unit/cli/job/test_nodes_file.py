@@ -69,6 +69,7 @@ def test_a_word_that_may_not_be_a_node_raises_a_doubt(text, line, name):
         ("site,name\nlab, west,edge-1\n", 2, "line 1 has 2 columns, but this line has 3"),
         ("site,name,rack\nedge-1,r7\n", 2, "this line has 2"),
         ('name,site\n\nedge-1,"lab\nedge-2,berlin\n', 3, "a quoted value is not closed"),
+        ("edge-1\nk\ufffdln-2\n", 2, "it is not UTF-8 text; save the file as UTF-8"),
         ("name\nEdge-1\n", 2, '"Edge-1" is not a node name; write it in lower case'),
         ("Gerät;Ort\nedge-1;lab\n", 1, "heads the nodes' column with name"),
         ("edge-1\nedge\u200b-2\n", 2, r"edge\\u200b-2"),

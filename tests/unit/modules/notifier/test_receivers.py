@@ -104,10 +104,17 @@ def test_problem_opens_an_alert_and_its_end_closes_it(scheme, end, monkeypatch):
     assert "/7/close" in paths[1]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_file_is_read_as_people_save_it(encoding):
     text = "# Ours\r\n\"json://a/\" \r\n'json://b/#c'\r\n\r\njson://d/'\r\n"
     assert urls.urls_in(text.encode(encoding)) == ["json://a/", "json://b/#c", "json://d/'"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+def test_encoding_is_named_if_the_file_has_no_byte_order_mark(encoding):
+    (url,) = urls.urls_in("json://s3cret/".encode(encoding))
+    with pytest.raises(UnavailableError, match=r"^is not UTF-8 text; save the file as UTF-8$"):
+        send(url)
 
 
 @pytest.mark.parametrize(
