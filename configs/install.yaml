@@ -4508,14 +4508,6 @@ spec:
                 type: string
             default:
               observedGeneration: -1
-            x-kubernetes-validations:
-            - rule: 'has(self.uid) || !has(self.phase) || (has(self.resumed) ? self.resumed
-                : '''') != (has(oldSelf.resumed) ? oldSelf.resumed : '''') || !has(oldSelf.phase)
-                || oldSelf.phase != ''Stopped'' || !((has(oldSelf.held) && oldSelf.held)
-                || (has(oldSelf.hosts) && oldSelf.hosts.exists(host, has(host.soak)
-                && has(host.soak.failure))))'
-              message: Beehive 0.6.0 would forget why the policy has stopped; resume
-                the policy, or upgrade Beehive
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 63
           message: the name of a policy has at most 63 characters, as it is a label
@@ -6281,13 +6273,6 @@ spec:
                 type: string
             default:
               observedGeneration: -1
-            x-kubernetes-validations:
-            - rule: has(self.progressTime) || has(self.failure) || !has(self.releases)
-                || !has(oldSelf.releases) || !has(oldSelf.releases.withdrawn) || !oldSelf.releases.withdrawn
-                || self.releases.goal != oldSelf.releases.goal || self.releases.start
-                != oldSelf.releases.start
-              message: the release is withdrawn, and Beehive 0.6.0 would install it;
-                undo it, set another version, or upgrade Beehive
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 63
           message: the name of a rollout has at most 63 characters, because it is

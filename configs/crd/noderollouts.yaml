@@ -1756,13 +1756,6 @@ spec:
                 type: string
             default:
               observedGeneration: -1
-            x-kubernetes-validations:
-            - rule: has(self.progressTime) || has(self.failure) || !has(self.releases)
-                || !has(oldSelf.releases) || !has(oldSelf.releases.withdrawn) || !oldSelf.releases.withdrawn
-                || self.releases.goal != oldSelf.releases.goal || self.releases.start
-                != oldSelf.releases.start
-              message: the release is withdrawn, and Beehive 0.6.0 would install it;
-                undo it, set another version, or upgrade Beehive
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 63
           message: the name of a rollout has at most 63 characters, because it is

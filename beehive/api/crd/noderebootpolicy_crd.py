@@ -23,14 +23,6 @@ _COLUMNS = (
     ("Age", ".metadata.creationTimestamp", "date", 0),
     ("Waiting", ".status.waiting", "string", 1),
 )
-_RESUMED = "(has({0}.resumed) ? {0}.resumed : '')"
-_KEEPS_STOP = {
-    "rule": f"has(self.uid) || !has(self.phase) || {_RESUMED.format('self')} != {_RESUMED.format('oldSelf')}"
-    f" || !has(oldSelf.phase) || oldSelf.phase != '{api.STOPPED}' || !((has(oldSelf.held) && oldSelf.held)"
-    " || (has(oldSelf.hosts) && oldSelf.hosts.exists(host, has(host.soak) && has(host.soak.failure))))",
-    "message": "Beehive 0.6.0 would forget why the policy has stopped; resume the policy, or upgrade Beehive",
-}
-"""The CRD outlasts a return to 0.6.0, which writes no uid, and creates no job until its status is stored."""
 _OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     **schema_rules.OF_FIELDS,
     api.RebootPolicySpec: {"historyLimit": {"format": "int32", "minimum": 0, "maximum": MAX_HISTORY}},
@@ -64,7 +56,6 @@ def _schema() -> Schema:
     spec["properties"]["template"] = _template() | {"description": spec["properties"]["template"]["description"]}
     # Flux takes an object without a status for healthy, so a new policy needs one that is out of date.
     status = {**converter.struct(api.RebootPolicyStatus), "default": {"observedGeneration": -1}}
-    status["x-kubernetes-validations"] = [_KEEPS_STOP]
     short_name = {
         "rule": f"size(self.metadata.name) <= {api.MAX_NAME_LENGTH}",
         "message": f"the name of a policy has at most {api.MAX_NAME_LENGTH} characters, as it is a label of its jobs",

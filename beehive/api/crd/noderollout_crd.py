@@ -76,13 +76,6 @@ _LIMITED_IF_NEW = (
 )
 _STAYS_LIMITED = (f"!({_LIMITED.format('oldSelf')}) || {_LIMITED.format('self')}", rules.EMPTY_SELECTOR)
 """These two spare a rollout that an earlier release has stored. Kubernetes 1.29 would refuse every write to it."""
-_KEEPS_WITHDRAWAL = (
-    "has(self.progressTime) || has(self.failure) || !has(self.releases) || !has(oldSelf.releases)"
-    " || !has(oldSelf.releases.withdrawn) || !oldSelf.releases.withdrawn"
-    " || self.releases.goal != oldSelf.releases.goal || self.releases.start != oldSelf.releases.start",
-    "the release is withdrawn, and Beehive 0.6.0 would install it; undo it, set another version, or upgrade Beehive",
-)
-"""The CRD outlasts a return to 0.6.0, which writes no progressTime, and creates no job until its status is stored."""
 _OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     **schema_rules.OF_FIELDS,
     NodeRolloutSpec: {
@@ -150,7 +143,6 @@ def rollout_schema() -> Schema:
     spec["properties"]["template"] = as_template(spec["properties"]["template"], api.NOT_IN_TEMPLATE)
     # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
     status = {**converter.struct(RolloutStatus), "default": {"observedGeneration": -1}}
-    status |= _validations(_KEEPS_WITHDRAWAL)
     too_long = (
         f"the name of a rollout has at most {rules.MAX_NAME_LENGTH} characters, because it is a label of its jobs"
     )

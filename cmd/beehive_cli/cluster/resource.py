@@ -14,7 +14,6 @@ from beehive.api.validation.job_rules import is_text, printable
 from beehive.api.values import limits
 from beehive.backoff import doubling
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
-from beehive_cli.cluster.older_cloud import refuse_for_older_cloud
 from modules.clients.kube.client import MERGE_PATCH, Client
 from modules.clients.kube.kinds import WatchLine
 from modules.clients.kube.responses import Reply, succeeded
@@ -102,7 +101,6 @@ class Resource(Generic[Object]):
 
     async def create(self, body: dict[str, Any], *, dry: bool) -> Stored[Object]:
         """Create an object. With `dry`, the API server validates it but does not store it."""
-        await refuse_for_older_cloud(self._client, body)
         reply = await self._client.create(self._kind.path + _options(dry), msgspec.json.encode(body))
         self._checked(reply, "create", str(body["metadata"].get("name", "")))
         return self.decode(reply.body)._replace(warnings=reply.warnings)
@@ -122,7 +120,6 @@ class Resource(Generic[Object]):
             meta = stored.object.metadata
             if not wanted:
                 return stored
-            await refuse_for_older_cloud(self._client, wanted)
             # With these two fields, the API server responds with 409 if the object has changed since it was read.
             guard = {"resourceVersion": meta.resource_version, "uid": meta.uid}
             body = msgspec.json.encode(wanted | {"metadata": wanted.get("metadata", {}) | guard})

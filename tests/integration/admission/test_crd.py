@@ -8,11 +8,7 @@ from typing import Any
 
 import pytest
 
-from beehive.api.crd.noderebootpolicy_crd import policy_crd
-from beehive.api.crd.noderollout_crd import rollout_crd
-from beehive.api.objects import noderebootpolicy
 from tests import TOP
-from tests.support.samples import noderollouts
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBE_APISERVER, OLD_KUBE_APISERVER
 from tests.support.tools.waiting import wait_until
@@ -394,50 +390,3 @@ def test_kubectl_explain_shows_meaning_unit_and_default(server: ApiServer) -> No
     assert "FIELD: timeoutSeconds <integer>" in explanation
     assert "Seconds that a node may go without" in explanation
     assert "rolled back" in server.kubectl("explain", "nuj.status.failed")
-
-
-def check_status_changes(server, crd, path, item, cases):
-    """For each case, store its first status in a new object, and check whether its second one is accepted."""
-    server.apply(crd)
-    wait_until(lambda: server.request("GET", path).status == 200, "the CRD", 120)
-    for number, (before, after, is_accepted) in enumerate(cases):
-        answer = server.request("POST", path, item | {"metadata": {"name": f"case-{number}"}})
-        for status in (before, after):
-            assert answer.status in (200, 201), answer.body
-            answer = server.request("PUT", f"{path}/case-{number}/status", answer.json() | {"status": status})
-        assert answer.status == 200 if is_accepted else "Beehive 0.6.0 would" in answer.json().get("message", ""), (
-            number
-        )
-
-
-def test_release_0_6_0_cannot_forget_a_withdrawal(apiserver):
-    releases = {"start": "v1.0.0", "goal": "v1.1.0"}
-    old = {"releases": releases}
-    new = old | {"progressTime": "2025-01-01T00:00:00Z"}
-    withdrawn = new | {"releases": releases | {"withdrawn": True}}
-    cases = [
-        (withdrawn, old, False),
-        (withdrawn, new, True),
-        (new, old, True),
-        (withdrawn, old | {"failure": {"stage": "all", "reason": "Undone", "message": "undone"}}, True),
-        (withdrawn, {"releases": releases | {"goal": "v1.2.0"}}, True),
-        (withdrawn, {"releases": releases | {"start": "v1.1.0"}}, True),
-    ]
-    check_status_changes(apiserver, rollout_crd(), noderollouts.ROLLOUTS, noderollouts.manifest(), cases)
-
-
-def test_release_0_6_0_cannot_forget_why_a_policy_has_stopped(apiserver):
-    host = {"name": "edge-1", "job": 1, "state": "Settled"}
-    old = {"phase": "Rebooting"}
-    stopped = {"phase": "Stopped", "uid": "uid"}
-    crashed = stopped | {"hosts": [host | {"soak": {"failure": "broker crashed"}}]}
-    cases = [
-        (crashed, old, False),
-        (stopped | {"held": True}, old, False),
-        (crashed, old | {"resumed": "now"}, True),
-        (crashed, old | {"uid": "uid"}, True),
-        (crashed | {"phase": "Idle"}, old, True),  # The failure is tolerated.
-        (stopped | {"hosts": [host | {"state": "Failed"}]}, old, True),  # That release knows this state.
-    ]
-    item = {"apiVersion": "beehive.kubeedge.io/v1alpha1", "kind": noderebootpolicy.KIND, "spec": {"selector": {}}}
-    check_status_changes(apiserver, policy_crd(), noderebootpolicy.PATH, item, cases)

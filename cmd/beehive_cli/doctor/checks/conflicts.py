@@ -1,25 +1,11 @@
-"""Finds what could undo the care of a job: a replica that ignores its fields, and other tools that take nodes down."""
+"""Finds other tools that take nodes down, which could undo the care of a job."""
 
 from beehive.text import some
-from beehive_cli.cluster import older_cloud
 from beehive_cli.doctor.checks.cluster import Cluster, Object, at
-from beehive_cli.doctor.checks.fleet import ROLLOUTS
-from beehive_cli.doctor.checks.permissions import open_specs
 from beehive_cli.doctor.findings import Check, Finding
 
 _PLANS = "/apis/upgrade.cattle.io/v1/plans"
 _DAEMON_SETS = "/apis/apps/v1/daemonsets"
-
-
-async def ignored_fields(cluster: Cluster, check: Check) -> list[Finding]:
-    """Report a job or a rollout with a field that a replica is too old to know."""
-    specs = [*(at(rollout, "spec") for rollout in await cluster.items(ROLLOUTS, Object)), *await open_specs(cluster)]
-    fields = sorted({field for spec in specs for field in older_cloud.new_fields(spec)})
-    older = older_cloud.older_replicas(await cluster.pods("cloud")) if fields else []
-    if not older:
-        return []
-    text = f"the replica {some(older)} ignores {some(fields)}, which jobs or rollouts use"
-    return [check.error(text, cluster.helm())]
 
 
 async def other_tools(cluster: Cluster, check: Check) -> list[Finding]:

@@ -33,7 +33,6 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("certificates", hub.certificates, True),
     ("trust", hub.hosts_trust, True),
     ("kubeedge", kubeedge.kubeedge, False),
-    ("fields", conflicts.ignored_fields, True),
     ("other tools", conflicts.other_tools, False),
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),

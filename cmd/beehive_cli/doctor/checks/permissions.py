@@ -88,7 +88,7 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
     account = at(deployment, "spec", "template", "spec", "serviceAccountName")
     user = f"system:serviceaccount:{cluster.namespace}:{account}"
     findings = []
-    features = list(_features(cluster, await open_specs(cluster)))
+    features = list(_features(cluster, await _open_specs(cluster)))
     for feature, needs, values in features:
         if denied := await _denied(cluster, user, needs):
             text = f"for {feature}, {account} must be allowed to {some(denied)}"
@@ -144,7 +144,7 @@ async def _is_enforced(cluster: Cluster, name: str) -> bool:
     return policy is not None and "Deny" in (at(binding, "spec", "validationActions") or ())
 
 
-async def open_specs(cluster: Cluster) -> list[Object]:
+async def _open_specs(cluster: Cluster) -> list[Object]:
     """Return the job specs that may still run. A job that was rejected for a missing permission counts too."""
     specs = [at(rollout, "spec", "template") for rollout in await cluster.items(ROLLOUTS, Object)]
     return specs + [
