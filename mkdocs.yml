@@ -6,7 +6,6 @@ hooks: [shipping/site_pages.py]
 markdown_extensions: [tables, fenced_code, {toc: {permalink: true}}]
 not_in_nav: |
   /design/*
-  /guides/*
   /repository/modules/*
   /*.md
 strict: true

@@ -1,5 +1,4 @@
 # Alerts on Beehive's own metrics (see docs/reference/metrics.md). docs/run/alerts.md has a runbook for each alert.
-# `description` and `runbook_url` repeat `action` and `runbook` under the names that notification templates expect.
 # `runbook_url` is relative to the repository; the chart value metrics.prometheusRule.runbookBaseUrl completes it.
 # The scrape job must be named `beehive`. To validate: promtool check rules configs/prometheus/alerts.yaml
 groups:
@@ -11,9 +10,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "No Beehive cloud process can be scraped."
-      action: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
       description: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
-      runbook: docs/run/alerts.md#beehiveabsent
       runbook_url: docs/run/alerts.md#beehiveabsent
   - alert: BeehiveNobodyLeads
     expr: sum(beehive_lease_held) < 1
@@ -21,9 +18,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "No process holds the Lease, so no upgrades start and edge hosts cannot connect."
-      action: "Run kubectl -n kubeedge get lease beehive -o yaml and read the Pods' logs. Check RBAC (configs/rbac.yaml), the API server and the clocks."
       description: "Run kubectl -n kubeedge get lease beehive -o yaml and read the Pods' logs. Check RBAC (configs/rbac.yaml), the API server and the clocks."
-      runbook: docs/run/alerts.md#beehivenobodyleads
       runbook_url: docs/run/alerts.md#beehivenobodyleads
   - alert: BeehiveTwoLead
     expr: sum(beehive_lease_held) > 1
@@ -31,9 +26,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "More than one process reports that it is the leader."
-      action: "Two installations share a cluster but not a Lease. Compare informer.namespace and informer.lease.name, and stop one of them."
       description: "Two installations share a cluster but not a Lease. Compare informer.namespace and informer.lease.name, and stop one of them."
-      runbook: docs/run/alerts.md#beehivetwolead
       runbook_url: docs/run/alerts.md#beehivetwolead
   - alert: BeehiveAnotherController
     expr: max(beehive_jobs_contested) > 0
@@ -41,9 +34,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: Another controller writes the status of Beehive's jobs.
-      action: "/readyz?verbose and the job's AnotherController Event name the controller. Disable it; see docs/install/beside-kubeedge.md."
       description: "/readyz?verbose and the job's AnotherController Event name the controller. Disable it; see docs/install/beside-kubeedge.md."
-      runbook: docs/run/alerts.md#beehiveanothercontroller
       runbook_url: docs/run/alerts.md#beehiveanothercontroller
   - alert: BeehiveModuleNotReady
     expr: beehive_module_ready == 0
@@ -51,18 +42,14 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Module {{ $labels.module }} on {{ $labels.instance }} is not ready."
-      action: "GET /readyz?verbose on its admin port shows what it is waiting for."
       description: "GET /readyz?verbose on its admin port shows what it is waiting for."
-      runbook: docs/run/alerts.md#beehivemodulenotready
       runbook_url: docs/run/alerts.md#beehivemodulenotready
   - alert: BeehiveModuleFails
     expr: increase(beehive_module_failures_total[15m]) > 2
     labels: {severity: warning}
     annotations:
       summary: "Module {{ $labels.module }} on {{ $labels.instance }} fails repeatedly and is being restarted."
-      action: "The log shows the cause, and the traceback at level debug. Please report it. After too many failures, the process exits with code 70."
       description: "The log shows the cause, and the traceback at level debug. Please report it. After too many failures, the process exits with code 70."
-      runbook: docs/run/alerts.md#beehivemodulefails
       runbook_url: docs/run/alerts.md#beehivemodulefails
   - alert: BeehiveInboxLags
     expr: beehive_inbox_oldest_seconds > 30
@@ -70,18 +57,14 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "A message to module {{ $labels.module }} on {{ $labels.instance }} has been queued for {{ $value | humanizeDuration }}."
-      action: "The module is waiting for a server, or the process has too little CPU. Check /readyz?verbose and container_cpu_cfs_throttled_seconds_total."
       description: "The module is waiting for a server, or the process has too little CPU. Check /readyz?verbose and container_cpu_cfs_throttled_seconds_total."
-      runbook: docs/run/alerts.md#beehiveinboxlags
       runbook_url: docs/run/alerts.md#beehiveinboxlags
   - alert: BeehiveLoopStands
     expr: increase(beehive_loop_stalled_seconds_total[10m]) > 10
     labels: {severity: warning}
     annotations:
       summary: "The event loop of {{ $labels.instance }} was blocked for {{ $value | humanizeDuration }} in the last ten minutes."
-      action: "Give the process more CPU. If it has enough, report the problem with the log."
       description: "Give the process more CPU. If it has enough, report the problem with the log."
-      runbook: docs/run/alerts.md#beehiveloopstands
       runbook_url: docs/run/alerts.md#beehiveloopstands
   - alert: BeehiveReconcileErrors
     expr: sum by (kind) (increase(beehive_reconcile_errors_total[10m])) > 5
@@ -89,9 +72,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Job reconciliation fails with errors of kind {{ $labels.kind }}."
-      action: "plan: a bug, with an incident ID in the log. refused: the API server rejects the status. unanswered, unread: it does not respond."
       description: "plan: a bug, with an incident ID in the log. refused: the API server rejects the status. unanswered, unread: it does not respond."
-      runbook: docs/run/alerts.md#beehivereconcileerrors
       runbook_url: docs/run/alerts.md#beehivereconcileerrors
   - alert: BeehiveApiCallsFail
     expr: sum by (instance) (rate(beehive_api_calls_total{code=~"5..|429|403|401|none"}[10m])) * 600 > 50
@@ -99,9 +80,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Requests from {{ $labels.instance }} to kube-apiserver fail."
-      action: "Check beehive_api_calls_total by code: 401 and 403 mean credentials or RBAC (configs/rbac.yaml), 429 rate limits, and 5xx or none the server or the network."
       description: "Check beehive_api_calls_total by code: 401 and 403 mean credentials or RBAC (configs/rbac.yaml), 429 rate limits, and 5xx or none the server or the network."
-      runbook: docs/run/alerts.md#beehiveapicallsfail
       runbook_url: docs/run/alerts.md#beehiveapicallsfail
   - alert: BeehiveCertificateEnds
     expr: min by (instance, certificate) (beehive_certificate_expiry_seconds) < 14 * 86400
@@ -109,9 +88,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and has not been renewed."
-      action: "hub, node and webhook are renewed automatically, and the log shows why that failed. For hub_ca, run beehive ca rotate. For webhook_ca, see docs/run/alerts.md."
       description: "hub, node and webhook are renewed automatically, and the log shows why that failed. For hub_ca, run beehive ca rotate. For webhook_ca, see docs/run/alerts.md."
-      runbook: docs/run/alerts.md#beehivecertificateends
       runbook_url: docs/run/alerts.md#beehivecertificateends
 - name: beehive-jobs
   rules:
@@ -120,9 +97,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "Host {{ $labels.name }} could not roll back a failed change, and its service may be down."
-      action: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when its service is healthy again."
       description: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when its service is healthy again."
-      runbook: docs/run/alerts.md#beehiverollbackfailed
       runbook_url: docs/run/alerts.md#beehiverollbackfailed
   - alert: BeehiveHostBroken
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"Node/.*",reason=~"Broken|Lost"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -130,9 +105,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "Host {{ $labels.name }} is out of service: {{ $labels.reason }}."
-      action: "beehive node describe {{ $labels.name }} names the cause."
       description: "beehive node describe {{ $labels.name }} names the cause."
-      runbook: docs/run/alerts.md#beehivehostbroken
       runbook_url: docs/run/alerts.md#beehivehostbroken
   - alert: BeehiveHostsNeedAttention
     expr: sum by (reason) (max by (object, reason) (beehive_needs_attention{object=~"(Node|Agent|Fleet)/.*",reason!~"RollbackFailed|Broken|Lost"})) > 0
@@ -140,9 +113,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Hosts need a person: {{ $labels.reason }}."
-      action: "beehive status --all names the hosts and the causes."
       description: "beehive status --all names the hosts and the causes."
-      runbook: docs/run/alerts.md#beehivehostsneedattention
       runbook_url: docs/run/alerts.md#beehivehostsneedattention
   - alert: BeehiveTargetDown
     expr: max by (target) (sum by (instance, target) (beehive_target_health_nodes{state=~"Down|Unhealthy"})) > 0
@@ -150,18 +121,14 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Target {{ $labels.target }} has been down or unhealthy for 30 minutes, now on {{ $value }} hosts."
-      action: "beehive node list marks the hosts, and beehive node describe NODE gives the reason. Start or repair the service, or roll it back."
       description: "beehive node list marks the hosts, and beehive node describe NODE gives the reason. Start or repair the service, or roll it back."
-      runbook: docs/run/alerts.md#beehivetargetdown
       runbook_url: docs/run/alerts.md#beehivetargetdown
   - alert: BeehiveJobFailed
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~".*Job/.*",reason=~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.object }} has failed."
-      action: "beehive job describe {{ $labels.object }} shows which nodes failed and why."
       description: "beehive job describe {{ $labels.object }} shows which nodes failed and why."
-      runbook: docs/run/alerts.md#beehivejobfailed
       runbook_url: docs/run/alerts.md#beehivejobfailed
   - alert: BeehiveBudgetAlmostSpent
     expr: min by (nodeupgradejob) (beehive_job_budget_left) == 0 and max by (nodeupgradejob) (beehive_job_budget_spent) > 0
@@ -169,18 +136,14 @@ groups:
     labels: {severity: info}
     annotations:
       summary: "One more failed node stops job {{ $labels.nodeupgradejob }}."
-      action: "beehive job describe {{ $labels.nodeupgradejob }} shows which nodes failed and why. beehive job suspend {{ $labels.nodeupgradejob }} gives you time to investigate."
       description: "beehive job describe {{ $labels.nodeupgradejob }} shows which nodes failed and why. beehive job suspend {{ $labels.nodeupgradejob }} gives you time to investigate."
-      runbook: docs/run/alerts.md#beehivebudgetalmostspent
       runbook_url: docs/run/alerts.md#beehivebudgetalmostspent
   - alert: BeehiveDispatchUnanswered
     expr: max(beehive_dispatch_unanswered_seconds) > 240
     labels: {severity: warning}
     annotations:
       summary: "A node was assigned {{ $value | humanizeDuration }} ago and has sent no report."
-      action: "beehive job describe NAME --all shows the node. Check that its agent is running and connected. It counts as failed at its deadline."
       description: "beehive job describe NAME --all shows the node. Check that its agent is running and connected. It counts as failed at its deadline."
-      runbook: docs/run/alerts.md#beehivedispatchunanswered
       runbook_url: docs/run/alerts.md#beehivedispatchunanswered
   - alert: BeehiveJobStands
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~".*Job/.*",reason!~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -188,9 +151,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.object }} does not advance: {{ $labels.reason }}."
-      action: "beehive job describe {{ $labels.object }} shows what it is waiting for."
       description: "beehive job describe {{ $labels.object }} shows what it is waiting for."
-      runbook: docs/run/alerts.md#beehivejobstands
       runbook_url: docs/run/alerts.md#beehivejobstands
 - name: beehive-hub
   rules:
@@ -200,27 +161,21 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The number of connected nodes has dropped by more than 30% in ten minutes."
-      action: "Check for changes to the hub's Service or a firewall (ports 10000 and 10002). beehive_handshakes_refused_total shows whether the hub rejects them."
       description: "Check for changes to the hub's Service or a firewall (ports 10000 and 10002). beehive_handshakes_refused_total shows whether the hub rejects them."
-      runbook: docs/run/alerts.md#beehivenodesgone
       runbook_url: docs/run/alerts.md#beehivenodesgone
   - alert: BeehiveHandshakesRefused
     expr: sum by (instance, reason) (rate(beehive_handshakes_refused_total{reason!~"standby|no_certificate|other"}[10m])) * 600 > 20
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} is rejecting connections: {{ $labels.reason }}."
-      action: "The log names the peers. Rejoin a host whose certificate has expired, and investigate unknown hosts."
       description: "The log names the peers. Rejoin a host whose certificate has expired, and investigate unknown hosts."
-      runbook: docs/run/alerts.md#beehivehandshakesrefused
       runbook_url: docs/run/alerts.md#beehivehandshakesrefused
   - alert: BeehiveDuplicateIdentity
     expr: max(beehive_duplicate_identities) > 0
     labels: {severity: warning}
     annotations:
       summary: "Two hosts are connected with the identity of one node. Neither can be upgraded."
-      action: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
       description: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
-      runbook: docs/run/alerts.md#beehiveduplicateidentity
       runbook_url: docs/run/alerts.md#beehiveduplicateidentity
   - alert: BeehiveHostsLockedOut
     expr: max by (subject) (beehive_trust_problem{reason="HostsLockedOut"}) > 0
@@ -228,9 +183,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "These hosts trust a CA that the hub lacks, and cannot connect: {{ $labels.subject }}."
-      action: "Restore their CA with beehive ca restore BACKUP.yaml."
       description: "Restore their CA with beehive ca restore BACKUP.yaml."
-      runbook: docs/run/alerts.md#beehivehostslockedout
       runbook_url: docs/run/alerts.md#beehivehostslockedout
   - alert: BeehiveSecretLost
     expr: max by (reason, subject) (beehive_trust_problem{reason!="HostsLockedOut"}) > 0
@@ -238,18 +191,14 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The Secret {{ $labels.subject }} was deleted or damaged ({{ $labels.reason }})."
-      action: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
       description: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
-      runbook: docs/run/alerts.md#beehivesecretlost
       runbook_url: docs/run/alerts.md#beehivesecretlost
   - alert: BeehiveReportsPending
     expr: max(min_over_time(beehive_reports_pending[10m])) > 0
     labels: {severity: warning}
     annotations:
       summary: "Node reports have been waiting to be written to job statuses for ten minutes."
-      action: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
       description: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
-      runbook: docs/run/alerts.md#beehivereportspending
       runbook_url: docs/run/alerts.md#beehivereportspending
   - alert: BeehiveNatsUnreachable
     expr: beehive_bridge_connected == 0
@@ -257,9 +206,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.instance }} cannot connect to NATS."
-      action: "/readyz?verbose on its admin port shows why. Check the NATS Pods and the certificates. A hub hands its nodes over after two minutes."
       description: "/readyz?verbose on its admin port shows why. Check the NATS Pods and the certificates. A hub hands its nodes over after two minutes."
-      runbook: docs/run/alerts.md#beehivenatsunreachable
       runbook_url: docs/run/alerts.md#beehivenatsunreachable
   - alert: BeehiveHubUnlinked
     expr: beehive_bridge_linked == 0 and beehive_bridge_connected == 1
@@ -267,9 +214,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "No leader responds to hub {{ $labels.instance }}, so its nodes get no upgrades and hosts cannot join."
-      action: "Check that a controller leads, that it has bridge.servers, and the permissions in NATS."
       description: "Check that a controller leads, that it has bridge.servers, and the permissions in NATS."
-      runbook: docs/run/alerts.md#beehivehubunlinked
       runbook_url: docs/run/alerts.md#beehivehubunlinked
   - alert: BeehiveHubsUnreachable
     expr: max(beehive_hubs{state="unreachable"}) > 0 or max(beehive_hubs{state="linked"}) == 0
@@ -277,9 +222,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "The leader cannot reach every hub, so no node is skipped or timed out."
-      action: "/readyz?verbose of the leader names the hubs. Look for hubs that restart repeatedly or have too little CPU."
       description: "/readyz?verbose of the leader names the hubs. Look for hubs that restart repeatedly or have too little CPU."
-      runbook: docs/run/alerts.md#beehivehubsunreachable
       runbook_url: docs/run/alerts.md#beehivehubsunreachable
   - alert: BeehiveHubsFull
     expr: sum(beehive_connected_nodes) > sum(beehive_hub_capacity_nodes or beehive_hub_max_nodes > 0) - max(beehive_hub_capacity_nodes or beehive_hub_max_nodes > 0) and count(beehive_bridge_linked) > 1
@@ -287,9 +230,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "If one hub fails, the others have no room for its nodes."
-      action: "Raise the chart value hub.replicas, or hub.maxNodes together with the memory limit; see docs/tasks/scaling.md."
       description: "Raise the chart value hub.replicas, or hub.maxNodes together with the memory limit; see docs/tasks/scaling.md."
-      runbook: docs/run/alerts.md#beehivehubsfull
       runbook_url: docs/run/alerts.md#beehivehubsfull
 - name: beehive-rollouts
   rules:
@@ -299,9 +240,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Rollout {{ $labels.name }} has failed, was rolled back or is invalid. It upgrades no further node."
-      action: "beehive rollout describe {{ $labels.name }} shows the cause. Set another version, or run beehive rollout retry {{ $labels.name }}."
       description: "beehive rollout describe {{ $labels.name }} shows the cause. Set another version, or run beehive rollout retry {{ $labels.name }}."
-      runbook: docs/run/alerts.md#beehiverolloutstopped
       runbook_url: docs/run/alerts.md#beehiverolloutstopped
   - alert: BeehiveRolloutHeld
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason!~"Failed|Invalid|HostsAway|HostsBehind"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -309,9 +248,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Rollout {{ $labels.name }} needs a person: {{ $labels.reason }}."
-      action: "beehive rollout describe {{ $labels.name }} says what it is waiting for."
       description: "beehive rollout describe {{ $labels.name }} says what it is waiting for."
-      runbook: docs/run/alerts.md#beehiverolloutheld
       runbook_url: docs/run/alerts.md#beehiverolloutheld
   - alert: BeehiveRebootPolicyStopped
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRebootPolicy/.*",reason=~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -319,9 +256,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Reboot policy {{ $labels.name }} has stopped or is invalid. It reboots no further host."
-      action: "beehive reboot-policy list shows the cause."
       description: "beehive reboot-policy list shows the cause."
-      runbook: docs/run/alerts.md#beehiverebootpolicystopped
       runbook_url: docs/run/alerts.md#beehiverebootpolicystopped
   - alert: BeehiveRebootsStuck
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRebootPolicy/.*",reason!~"Failed|Invalid"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -329,9 +264,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Reboot policy {{ $labels.name }} cannot reboot hosts that need it: {{ $labels.reason }}."
-      action: "beehive reboot-policy list names the hosts and the cause."
       description: "beehive reboot-policy list names the hosts and the cause."
-      runbook: docs/run/alerts.md#beehiverebootsstuck
       runbook_url: docs/run/alerts.md#beehiverebootsstuck
   - alert: BeehiveRolloutWaitsForHosts
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason="HostsAway"}) > 0, "name", "$1", "object", ".*/(.*)")
@@ -339,9 +272,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Rollout {{ $labels.name }} waits for hosts that are away for longer than usual."
-      action: "beehive rollout describe {{ $labels.name }} names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
       description: "beehive rollout describe {{ $labels.name }} names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
-      runbook: docs/run/alerts.md#beehiverolloutwaitsforhosts
       runbook_url: docs/run/alerts.md#beehiverolloutwaitsforhosts
   - alert: BeehiveHostsBehind
     expr: label_replace(label_replace(max by (object, reason) (beehive_needs_attention{object=~"NodeRollout/.*",reason="HostsBehind"}) > 0, "name", "$1", "object", ".*/(.*)"), "noderollout", "$1", "name", "(.*)")
@@ -349,9 +280,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Hosts have stayed behind rollout {{ $labels.name }}."
-      action: "beehive rollout describe {{ $labels.name }} names the hosts and the cause."
       description: "beehive rollout describe {{ $labels.name }} names the hosts and the cause."
-      runbook: docs/run/alerts.md#beehivehostsbehind
       runbook_url: docs/run/alerts.md#beehivehostsbehind
   - alert: BeehiveReceiverFails
     expr: max by (receiver) (beehive_notifier_receiver_failing) > 0
@@ -359,9 +288,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Messages do not reach receiver {{ $labels.receiver }} of notifier.urlsFile."
-      action: "beehive doctor names the cause."
       description: "beehive doctor names the cause."
-      runbook: docs/run/alerts.md#beehivereceiverfails
       runbook_url: docs/run/alerts.md#beehivereceiverfails
   - alert: BeehiveRolloutErrors
     expr: sum(increase(beehive_rollout_errors_total[5m])) > 0
@@ -369,9 +296,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Rollouts have failed to be reconciled for 15 minutes, so their status may be out of date."
-      action: "The log and /readyz?verbose of the leader show the error."
       description: "The log and /readyz?verbose of the leader show the error."
-      runbook: docs/run/alerts.md#beehiverollouterrors
       runbook_url: docs/run/alerts.md#beehiverollouterrors
 - name: beehive-etcd
   rules:
@@ -381,9 +306,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: No Beehive process sees a quorum in etcd.
-      action: "beehive etcd status --direct, run on a server, shows the unresponsive members. Restore one of them, and do not remove members now."
       description: "beehive etcd status --direct, run on a server, shows the unresponsive members. Restore one of them, and do not remove members now."
-      runbook: docs/run/alerts.md#beehiveetcdwithoutquorum
       runbook_url: docs/run/alerts.md#beehiveetcdwithoutquorum
   - alert: BeehiveEtcdNoMemberToSpare
     expr: max(beehive_etcd_voters_living) == max(beehive_etcd_voters_needed) and max(beehive_etcd_voters) > 2
@@ -391,9 +314,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "etcd loses its quorum if one more voter fails."
-      action: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
       description: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
-      runbook: docs/run/alerts.md#beehiveetcdnomembertospare
       runbook_url: docs/run/alerts.md#beehiveetcdnomembertospare
   - alert: BeehiveEtcdMemberDoubtful
     expr: max(beehive_etcd_voters_doubtful) > 0
@@ -401,9 +322,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "An etcd voter is behind, has other data or cannot reconnect."
-      action: "Run beehive etcd status, which names the member and the cause."
       description: "Run beehive etcd status, which names the member and the cause."
-      runbook: docs/run/alerts.md#beehiveetcdmemberdoubtful
       runbook_url: docs/run/alerts.md#beehiveetcdmemberdoubtful
   - alert: BeehiveEtcdUnhealthy
     expr: max(beehive_etcd_healthy) == 0 or min(beehive_etcd_learners) > 0
@@ -411,9 +330,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "etcd has been unhealthy, or has had a learner, for 15 minutes."
-      action: "Run beehive etcd status. If its report is stale, add --direct on a server."
       description: "Run beehive etcd status. If its report is stale, add --direct on a server."
-      runbook: docs/run/alerts.md#beehiveetcdunhealthy
       runbook_url: docs/run/alerts.md#beehiveetcdunhealthy
   - alert: BeehiveEtcdCertificateExpiring
     expr: min(beehive_etcd_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
@@ -421,9 +338,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "A certificate of etcd expires within 30 days."
-      action: "Run beehive etcd status, which names the certificate, and renew it."
       description: "Run beehive etcd status, which names the certificate, and renew it."
-      runbook: docs/run/alerts.md#beehiveetcdcertificateexpiring
       runbook_url: docs/run/alerts.md#beehiveetcdcertificateexpiring
   - alert: BeehiveEtcdNearQuota
     expr: max(beehive_etcd_quota_used_ratio) >= 0.8
@@ -431,16 +346,12 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "An etcd database uses 80 % of its quota or more."
-      action: "Run beehive etcd status, which names the members. Defragment them one at a time, or raise the quota."
       description: "Run beehive etcd status, which names the members. Defragment them one at a time, or raise the quota."
-      runbook: docs/run/alerts.md#beehiveetcdnearquota
       runbook_url: docs/run/alerts.md#beehiveetcdnearquota
   - alert: BeehiveEtcdBlind
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} has not reached any etcd member for two minutes."
-      action: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
       description: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
-      runbook: docs/run/alerts.md#beehiveetcdblind
       runbook_url: docs/run/alerts.md#beehiveetcdblind

@@ -14,9 +14,7 @@ tests:
     - exp_labels: {severity: critical}
       exp_annotations:
         summary: No Beehive cloud process can be scraped.
-        action: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
         description: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
-        runbook: docs/run/alerts.md#beehiveabsent
         runbook_url: docs/run/alerts.md#beehiveabsent
 - interval: 1m
   name: one leader, then none, then two

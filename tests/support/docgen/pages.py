@@ -20,7 +20,6 @@ from tests.support.docgen import (
     commands,
     crd_reference,
     events,
-    moved,
     platforms,
     settings,
     state_machine,
@@ -136,7 +135,6 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         "images/performance.svg": chart.picture(),
         "reference/reasons.md": reasons(),
         "reference/settings.md": settings.page(sections(registry)),
-        **{old: moved.page(old, new) for old, new in moved.MOVED.items()},
     }
 
 

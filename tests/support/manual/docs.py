@@ -7,13 +7,12 @@ from pathlib import Path
 from tests.support.servers.shipped import TOP
 
 _OUTPUT = re.compile(r"^```text\n(.*?)^```", re.MULTILINE | re.DOTALL)
-MOVED_TITLE = "# This page has moved\n"
 
 
 def pages(top: Path = TOP) -> dict[str, Path]:
-    """Return the manual's pages by file name, without the design notes and the pages at old addresses."""
+    """Return the manual's pages by file name, without the design notes."""
     paths = (path for path in sorted((top / "docs").rglob("*.md")) if path.parent.name != "design")
-    return {path.name: path for path in paths if not path.read_text(encoding="utf-8").startswith(MOVED_TITLE)}
+    return {path.name: path for path in paths}
 
 
 def text_of(page: str, top: Path = TOP) -> str:

@@ -90,10 +90,10 @@ def test_every_alert_has_runbook() -> None:
     headings = re.findall(r"^### (\w+)$", operations, re.MULTILINE)
     assert sorted(headings) == sorted(rule["alert"] for rule in rules)
     for rule in rules:
-        assert rule["annotations"]["runbook"] == f"docs/run/alerts.md#{rule['alert'].lower()}"
         notes = rule["annotations"]
+        assert notes["runbook_url"] == f"docs/run/alerts.md#{rule['alert'].lower()}"
         assert notes["summary"]
-        assert (notes["description"], notes["runbook_url"]) == (notes["action"], notes["runbook"])
+        assert notes["description"]
 
 
 def test_no_alert_advises_a_rollback_without_a_version():
