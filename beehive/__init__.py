@@ -8,8 +8,6 @@ neither.
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from beehive import compat
-
 if TYPE_CHECKING:
     from beehive.config import Source
     from beehive.environment import Environment
@@ -63,8 +61,6 @@ _HOMES = (
     "beehive.module",
     "beehive.runtime.process",
 )
-
-compat.install()
 
 
 if not TYPE_CHECKING:

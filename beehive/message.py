@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from msgspec import Struct
 
-R = TypeVar("R", covariant=True)  # noqa: PLC0105 - a released name
+R = TypeVar("R", covariant=True)  # noqa: PLC0105 - the manual writes `Request[R]`
 
 
 class Message(Struct, frozen=True, kw_only=True, gc=False):

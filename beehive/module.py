@@ -10,7 +10,7 @@ from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.journal import Journal
 
-__all__ = ["Claiming", "Drainable", "Endpoint", "Factory", "Make", "Module", "ModuleSpec", "Sender"]
+__all__ = ["Claiming", "Drainable", "Endpoint", "Factory", "Module", "ModuleSpec", "Sender"]
 
 
 class Module(Protocol):
@@ -64,13 +64,6 @@ class Drainable(Module, Protocol):
 
 Factory = Callable[[Any, Environment, Journal], Module]
 """Creates a module from its configuration section and its injected dependencies, at each start and restart."""
-
-
-class Make(Protocol):
-    """A `Factory` with fixed names for its parameters. Earlier releases required it."""
-
-    def __call__(self, config: Any, world: Environment, journal: Journal) -> Module:
-        """Create a new instance, at the first start and at each restart."""
 
 
 class ModuleSpec(Struct, frozen=True):

@@ -23,7 +23,7 @@ from beehive.bus.router import Declaration
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.journal import Journal
-from beehive.message import Lagged
+from beehive.message import Draining, Lagged
 from beehive.messages import wire
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
 from beehive.messages.kubernetes import (
@@ -36,7 +36,6 @@ from beehive.messages.kubernetes import (
     Secret,
     SecretChanged,
 )
-from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.runtime.gc_scheduler import GcScheduler
 from benchmarks.hub_plain import Aiohttp, Websockets

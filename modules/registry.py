@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import astuple, replace
 
 from beehive.config import InvalidDropIn
-from beehive.module import Make, ModuleSpec
+from beehive.module import Factory, ModuleSpec
 from modules import (
     admission,
     bridge,
@@ -70,7 +70,7 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
     etcd_report = settings["etcdmanager"].report if "etcdmanager" in settings else ""
-    makers: dict[str, Make] = {
+    makers: dict[str, Factory] = {
         "informer": functools.partial(informer.make, secrets=astuple(secrets), etcd_report=etcd_report)
     }
     makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
@@ -86,7 +86,7 @@ def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) 
             read_only_secrets=(secrets.revoked,),
             agent_account=hub.agent_account,
         )
-    on_edge: dict[str, Make] = {"upgrader": functools.partial(upgrader.make, invalid=invalid)}
+    on_edge: dict[str, Factory] = {"upgrader": functools.partial(upgrader.make, invalid=invalid)}
     return [
         replace(spec, cloud=makers.get(spec.name, spec.cloud), edge=on_edge.get(spec.name, spec.edge))
         for spec in MODULES

@@ -18,7 +18,7 @@ R = TypeVar("R")
 class Sender(Protocol[C_contra]):
     """A function that sends commands of one type, as returned by `Endpoint.sender`."""
 
-    def __call__(self, command: C_contra, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
+    def __call__(self, command: C_contra, timeout: float = 5.0) -> Awaitable[None]:
         """Send the command, as `Endpoint.send` does."""
 
 
@@ -103,11 +103,11 @@ class Endpoint:
 
     # ---- sending ----------------------------------------------------------------------------------------------------
 
-    def send(self, command: Command, timeout: float = 5.0, patience: float | None = None) -> "asyncio.Future[None]":
+    def send(self, command: Command, timeout: float = 5.0) -> "asyncio.Future[None]":
         """Send a command to its owner, waiting up to `timeout` seconds while the owner's inbox is full.
 
-        The returned future is already done if the inbox had space. `patience` is the released name of `timeout`. Raises
-        InboxFullError, or UndeliverableError if the owner has stopped or the type was not declared.
+        The returned future is already done if the inbox had space. Raises InboxFullError, or UndeliverableError if the
+        owner has stopped or the type was not declared.
         """
         try:
             inbox = self._owners[type(command)]
@@ -120,7 +120,7 @@ class Endpoint:
         envelope = Envelope(self.name, command, None, watch.next_id(), watch.cause())
         if inbox.accept(envelope):
             return self._sent or self._done()
-        return inbox.wait(envelope, timeout, patience)
+        return inbox.wait(envelope, timeout)
 
     def sender(self, kind: type[C]) -> "Sender[C]":
         """Return a faster `send` for commands of one type, with the route resolved in advance.
@@ -137,11 +137,11 @@ class Endpoint:
         slow_path = self.send
         sent = self._done()
 
-        def send(command: C, timeout: float = 5.0, patience: float | None = None) -> Awaitable[None]:
+        def send(command: C, timeout: float = 5.0) -> Awaitable[None]:
             if len(queue) < inbox.fast_path_limit:
                 append(Envelope(name, command))
                 return sent
-            return slow_path(command, timeout, patience)
+            return slow_path(command, timeout)
 
         return send
 

@@ -135,13 +135,11 @@ class Inbox:
         self.fast_path_limit = 0
         waits_for.add_done_callback(lambda waiter: self._waiters.pop(waiter, None))
 
-    def wait(self, envelope: Envelope, timeout: float = 5.0, patience: float | None = None) -> "asyncio.Future[None]":
+    def wait(self, envelope: Envelope, timeout: float = 5.0) -> "asyncio.Future[None]":
         """Return a future that is done when the message has been enqueued.
 
         The future raises InboxFullError after `timeout` seconds, and UndeliverableError if the inbox is closed.
-        `patience` is the released name of `timeout`.
         """
-        timeout = timeout if patience is None else patience
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[None] = loop.create_future()
         self.add_waiter(envelope, waiter)

@@ -83,14 +83,8 @@ class Collector:
             for metric, seen in _OF_LOOP.items():
                 yield _family(metric, {(): seen(self._watchdog)})
         yield _family(_COUNTED, dict(_counted(runners)))
-        module_metrics = (_metrics_of(runner.module) for runner in runners)
-        yield from _own([own for own in module_metrics if own is not None])
-
-
-def _metrics_of(module: object) -> ModuleMetrics | None:
-    """Return a module's metrics. `figures` is the released name of the attribute."""
-    attributes = (getattr(module, name, None) for name in ("metrics", "figures"))
-    return next((attribute for attribute in attributes if isinstance(attribute, ModuleMetrics)), None)
+        module_metrics = (getattr(runner.module, "metrics", None) for runner in runners)
+        yield from _own([own for own in module_metrics if isinstance(own, ModuleMetrics)])
 
 
 def _counted(runners: Iterable[ModuleRunner]) -> Iterator[tuple[Labels, float]]:

@@ -159,13 +159,12 @@ def run(
     *,
     trace: bool = False,
     exit_timeout: float = 5.0,
-    patience: float | None = None,
     arrange: Callable[[dict[str, Any]], Sequence[ModuleSpec]] | None = None,
 ) -> None:
     """Load the configuration and run `beehive --mode …` until it stops. May raise ConfigError or RuntimeFailedError.
 
     If anything is still running `exit_timeout` seconds after the modules have stopped, the process exits with code 70.
-    `patience` is its released name. `arrange` returns the registry for the loaded settings, if it depends on them.
+    `arrange` returns the registry for the loaded settings, if it depends on them.
     """
     settings = configuration.load(sections(registry), source)
     set_up(settings["runtime"].log_format, settings["runtime"].log_level)
@@ -185,7 +184,7 @@ def run(
         finally:
             forced_exit.begin(sys.exception(), process.supervisor.left_behind)
 
-    forced_exit = ForcedExit(exit_timeout, patience)
+    forced_exit = ForcedExit(exit_timeout)
     try:
         with asyncio.Runner(loop_factory=_loop_factory(mode)) as runner:
             runner.run(live())

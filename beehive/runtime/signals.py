@@ -52,9 +52,9 @@ class StopOnSignal:
 class ForcedExit:
     """Exits with code 70 if a task or thread is still running some time after the modules have stopped."""
 
-    def __init__(self, timeout: float = 5.0, patience: float | None = None) -> None:
-        """Prepare a timer of `timeout` seconds. `patience` is the released name of `timeout`."""
-        self._timeout = timeout if patience is None else patience
+    def __init__(self, timeout: float = 5.0) -> None:
+        """Prepare a timer of `timeout` seconds."""
+        self._timeout = timeout
         self._timer: threading.Timer | None = None
 
     def begin(self, error: BaseException | None, left_behind: Sequence[str]) -> None:

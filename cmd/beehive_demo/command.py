@@ -17,11 +17,10 @@ from beehive_demo.scenarios import SCENARIOS
     show_default=True,
     help="The scenario to run; see the list above.",
 )
-@click.option("--scene", type=click.Choice(list(SCENARIOS)), hidden=True, help="The former name of --scenario.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as one line of JSON.")
 @click.option("--keep", is_flag=True, help="Keep the demo running until Ctrl-C, and write a kubeconfig.")
 @click.option("--ui", is_flag=True, help="Show a bad release, or the scenario etcd or unattended, on the fleet page.")
-def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) -> None:
+def demo(scenario: str, as_json: bool, keep: bool, ui: bool) -> None:
     """Upgrade a few simulated hosts on this Linux machine, without a cluster or root.
 
     The demo starts an embedded Kubernetes API server, the cloud process and three to five edge hosts in a temporary
@@ -42,16 +41,13 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     config      a bad setting is rolled back on the first host
     """
     is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
-    is_named = is_chosen or scene is not None
-    names_scenario_without_page = is_named and not SCENARIOS[scene or scenario].has_page
+    names_scenario_without_page = is_chosen and not SCENARIOS[scenario].has_page
     if ui and (as_json or names_scenario_without_page):
         raise click.UsageError(
             "--ui runs a scenario of its own, etcd or unattended, and prints no JSON; leave out --scenario and --json."
         )
-    if scene and is_chosen:
-        raise click.UsageError("--scene is the former name of --scenario; give only --scenario.")
     if sys.platform != "linux":
         raise RejectedError("The demo needs Linux, as the hub and the agent do. Run it in a virtual machine.")
     from beehive_demo.run import run  # noqa: PLC0415 - only the demo needs rich and httpx
 
-    sys.exit(run(scene or scenario, as_json=as_json, keep=keep, ui=ui))
+    sys.exit(run(scenario, as_json=as_json, keep=keep, ui=ui))

@@ -93,7 +93,7 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
     with rollout_watch.display(progress) as show:
         outcome = run_stages(runner, show, lambda text: progress.print(text, soft_wrap=True))
     if as_json:
-        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
+        print(json.dumps({"scenario": name, **outcome.as_json()}), flush=True)
     else:
         _print_conclusion(name, _describe_versions(outcome), outcome.deviations())
     return not outcome.deviations()
@@ -102,7 +102,7 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
 def _run_unattended(name: str, runner: UnattendedRunner, as_json: bool, pause: float) -> bool:
     outcome = runner.play(partial(_print_step, quiet=as_json), pause)
     if as_json:
-        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
+        print(json.dumps({"scenario": name, **outcome.as_json()}), flush=True)
     else:
         _print_conclusion(name, _describe_versions(outcome.upgrade), outcome.deviations())
     return not outcome.deviations()
@@ -126,7 +126,7 @@ def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: b
         outcome = runner.play(partial(_print_step, quiet=as_json), _PAGE_PAUSE if ui else 0.0)
         if as_json:
             seen = {"etcdIsVoter": runner.states, "waited": runner.waited}
-            print(json.dumps({"scene": name, **outcome.as_json(), **seen}), flush=True)
+            print(json.dumps({"scenario": name, **outcome.as_json(), **seen}), flush=True)
         else:
             _print_result(name, outcome, runner, as_json)
         if keep or ui:
@@ -159,7 +159,7 @@ def _display(scenario: Scenario, runner: ScenarioRunner, as_json: bool) -> Displ
 
 def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: bool) -> None:
     if as_json:
-        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
+        print(json.dumps({"scenario": name, **outcome.as_json()}), flush=True)
         return
     console = EscapingConsole(soft_wrap=True)
     table = rows(outcome.job, lambda name: runner.hosts[name].reported_version(), runner.notes)

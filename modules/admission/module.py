@@ -15,6 +15,7 @@ from anyio.abc import TaskGroup
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
+from beehive.message import Draining
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import (
     GetSecret,
@@ -27,7 +28,6 @@ from beehive.messages.kubernetes import (
     Rejected,
     Unreachable,
 )
-from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
 from modules.admission import metrics as declared

@@ -13,7 +13,7 @@ from beehive.bus.router import Kinds
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError, UnavailableError
 from beehive.journal import Journal
-from beehive.message import Envelope, Lagged
+from beehive.message import Draining, Envelope, Lagged
 from beehive.messages.accounts import ReviewPodToken
 from beehive.messages.fleet import (
     InventoryReported,
@@ -38,7 +38,6 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     SecretChanged,
 )
-from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
 from modules.clients.net.fleet_return import FleetReturn

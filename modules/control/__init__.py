@@ -9,9 +9,9 @@ from pathlib import Path
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from modules.control.config import Config, place_of, socket_path
+from modules.control.config import Config, socket_path
 
-__all__ = ["Config", "make", "place_of", "socket_path"]
+__all__ = ["Config", "make", "socket_path"]
 
 OFFERED_PARTS = (
     # The installer asks the running agent through its socket.

@@ -31,7 +31,3 @@ class Config(Settings, frozen=True, kw_only=True):
 def socket_path(config: Config, data: Path) -> Path:
     """Return the socket's path for a process whose data directory is `data`."""
     return Path(config.socket) if config.socket else data / "control.sock"
-
-
-place_of = socket_path
-"""The released name."""

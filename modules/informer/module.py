@@ -11,7 +11,7 @@ from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, KIND, NodeUpg
 from beehive.bus.inbox import fail
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from beehive.message import Envelope, Event
+from beehive.message import Draining, Envelope, Event
 from beehive.messages.accounts import ReviewPodToken
 from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods, ListReplicas
@@ -60,7 +60,6 @@ from beehive.messages.rollouts import (
     Rollouts,
     RolloutsChanged,
 )
-from beehive.messages.runtime import Draining
 from beehive.messages.workloads import ListObjects
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics

@@ -13,7 +13,7 @@ from beehive.messages.attempts import Attempts
 from beehive.module import Module
 from modules.taskmanager.config import Config
 
-__all__ = ["Config", "make_cloud", "make_edge", "remembered_in", "summarize_in"]
+__all__ = ["Config", "make_cloud", "make_edge", "summarize_in"]
 
 OFFERED_PARTS = (
     # Previews and tables use the pure planner and the reason codes.
@@ -51,7 +51,3 @@ def summarize_in(journal: Journal, world: Environment) -> Attempts:
 
     record, problem = journal.peek(RECORD, Record)
     return Attempts(fault=problem) if problem else summarize(record or Record(), host_moment(world.now()))
-
-
-remembered_in = summarize_in
-"""The released name."""

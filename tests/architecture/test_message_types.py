@@ -8,9 +8,22 @@ from collections import Counter
 import pytest
 
 import beehive.messages
-from beehive.compat import NAMES
 from beehive.message import Command, Event, Message, Request
 
+NAMES_IN_TAGS = {
+    "QuorumEvaluated": "MembershipJudged",
+    "SendToNode": "Tell",
+    "PostResult": "Answer",
+    "NodeMessage": "Heard",
+    "ConfirmationGiven": "OwnerSaid",
+    "GetHostState": "LookAtHost",
+    "GiveConfirmation": "OwnerDecides",
+    "StoreRestored": "StoreSetBack",
+    "ReportAck": "ReportSeen",
+    "LeaseRequest": "Hello",
+    "SendToCloud": "Say",
+}
+"""Tags are stored and sent to other releases, so they stay when a class is renamed."""
 KINDS = sorted(
     {
         one
@@ -40,8 +53,7 @@ class TestEachMessage:
         """A tag keeps the names that its file and its class had when it was released."""
         file = kind.__module__.rpartition(".")[2]
         topic = {"message": "runtime", "kubernetes": "objects"}.get(file, file)
-        released = {new: old for old, new in NAMES.get(kind.__module__, {}).items()}
-        name = released.get(kind.__name__, kind.__name__)
+        name = NAMES_IN_TAGS.get(kind.__name__, kind.__name__)
         kebab = "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in name).lstrip("-")
         assert kind.__struct_config__.tag == f"{topic}.{kebab}"
 

@@ -10,7 +10,6 @@ from beehive.config import Duration, Source, former_paths, load, where
 from beehive.errors import ConfigError
 from beehive.runtime.process import sections
 from beehive_cli.root import beehive
-from beehive_demo import run as demo
 from modules.edgehub.config import Config as EdgehubConfig
 from modules.registry import MODULES
 from modules.upgrader import config as upgrader
@@ -75,17 +74,7 @@ def test_keadm_request_keeps_the_released_key():
     assert upgrader.from_json(encoded) == config
 
 
-def test_json_output_keeps_the_released_keys_and_can_be_loaded():
+def test_json_output_has_the_current_keys_and_can_be_loaded():
     text = CliRunner().invoke(beehive, ["config", "show", "-o", "json"]).stdout
-    assert json.loads(text)["taskmanager"]["cloud"]["retryCap"] == "10s"
+    assert json.loads(text)["edgehub"].keys() & {"repeat", "resendInterval"} == {"resendInterval"}
     assert load(SECTIONS, Source(text=text)) == load(SECTIONS, Source())
-
-
-def test_scene_is_a_hidden_alias_of_scenario(monkeypatch):
-    started = []
-    monkeypatch.setattr(demo, "run", lambda name, **_: started.append(name))
-    for flag in ("--scene", "--scenario"):
-        CliRunner().invoke(beehive, ["demo", flag, "abort"])
-    both = CliRunner().invoke(beehive, ["demo", "--scene", "abort", "--scenario", "budget"])
-    assert (started, both.exit_code) == (["abort", "abort"], 2)
-    assert "--scene " not in CliRunner().invoke(beehive, ["demo", "--help"]).stdout

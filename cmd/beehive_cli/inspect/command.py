@@ -1,7 +1,5 @@
 """Commands that show what this program is: `routes`, `crd`, `config`, `version`, `completion`."""
 
-import functools
-import operator
 import platform
 from importlib.metadata import version as version_of
 from typing import Any
@@ -10,7 +8,7 @@ import click
 import msgspec
 
 from beehive.api.objects.kinds import OPTIONAL_KINDS, find_kind
-from beehive.config import Duration, former_paths, load
+from beehive.config import Duration, load
 from beehive.errors import ConfigError
 from beehive.runtime.process import sections
 from beehive_cli import edition
@@ -106,19 +104,7 @@ def show(file: str | None, option: str | None, output: str) -> None:
     plain = {name: msgspec.to_builtins(section, enc_hook=_encode_duration) for name, section in settings.items()}
     for section in ("edgehub", "upgrader"):
         plain[section]["proxy"] = without_credentials(plain[section]["proxy"], "***@")
-    if output == "json":
-        _use_former_names(plain)
     click.echo(serialized(plain, output))
-
-
-def _use_former_names(plain: dict[str, Any]) -> None:
-    """Give renamed settings their released keys, on which scripts that read the JSON output rely."""
-    for name, kind in sections(MODULES).items():
-        for former, current in former_paths(kind, name).items():
-            *groups, key = current.split(".")
-            group = functools.reduce(operator.getitem, groups, plain)
-            _, _, former_key = former.rpartition(".")
-            group[former_key] = group.pop(key)
 
 
 @click.command()

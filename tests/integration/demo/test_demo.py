@@ -116,7 +116,7 @@ def test_scenario_ends_as_described(tmp_path: Path, scene: str) -> None:
     done = demo("--json", "--scenario", scene, directory=tmp_path)
     assert done.returncode == 0, done.stderr
     summary = json.loads(done.stdout)
-    assert (summary["scene"], summary["asTold"]) == (scene, True)
+    assert (summary["scenario"], summary["asTold"]) == (scene, True)
     assert summary["seconds"] > 0
     outcomes = {
         name: "/".join(filter(None, (one["phase"], one["reasonCode"]))) for name, one in summary["nodes"].items()

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
+from beehive.message import Draining
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, PresenceChanged, SendToNode
 from beehive.messages.kubernetes import RecordEvent
-from beehive.messages.runtime import Draining
 from beehive.messages.tasks import FEATURES, CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
 from modules.clients.net.transports import abort

@@ -106,28 +106,3 @@ def read_temporary_fault(message: str, is_temporary: bool | UnsetType) -> str | 
     if is_temporary is UNSET:
         is_temporary = message.startswith(TEMPORARY)
     return message.removeprefix(TEMPORARY) if is_temporary else None
-
-
-# ---- the released Python API, which `beehive.compat` offers under its former names -----------------------------------
-
-_UNVERIFIED = (RemarkCode.UNVERIFIED_TARGETS, RemarkCode.IGNORED_PROBES)
-DATA_WARNINGS = tuple(code.prefix for code in RemarkCode if code.warns and code not in _UNVERIFIED)
-
-
-def find_remarks(message: str, *prefixes: str) -> list[str]:
-    """Return the remarks of a message that begin with one of the prefixes."""
-    return [remark for remark in message.split("; ") if remark.startswith(prefixes)]
-
-
-def find_unverified(message: str) -> str:
-    """Return the remark on ignored probes or unverified targets in a host's message, or an empty string."""
-    for code in _UNVERIFIED:
-        _, heading, rest = message.partition(code.heading)
-        if heading:
-            return heading + rest.partition(";")[0]
-    return ""
-
-
-def find_warnings(message: str) -> list[str]:
-    """Return the remarks on what was not verified, saved or restored."""
-    return [remark for remark in (find_unverified(message), *find_remarks(message, *DATA_WARNINGS)) if remark]

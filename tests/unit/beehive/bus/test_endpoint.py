@@ -32,10 +32,10 @@ async def test_sender_waits_and_times_out_like_send() -> None:
     caller, owner, _ = pair(capacity=1)
     send = caller.sender(Do)
     await send(Do(n=0))
-    waiting = asyncio.ensure_future(send(Do(n=1), patience=50))
+    waiting = asyncio.ensure_future(send(Do(n=1), timeout=50))
     await settle()
     with pytest.raises(InboxFullError, match="stayed full for 3 s"):
-        await send(Do(n=2), patience=3)
+        await send(Do(n=2), timeout=3)
     owner.inbox.close()
     with pytest.raises(UndeliverableError, match="owner has stopped"):
         await waiting
@@ -172,7 +172,7 @@ async def test_inbox_works_after_waiting_receiver_is_cancelled() -> None:
     await caller.send(Do(n=1))
     await caller.send(Do(n=2))
     with pytest.raises(InboxFullError):
-        await caller.send(Do(n=3), patience=1)
+        await caller.send(Do(n=3), timeout=1)
     owner.inbox.close()
     assert await drain(owner) == [Do(n=1), Do(n=2)]
 

@@ -6,13 +6,13 @@ import msgspec
 from aiohttp import web
 
 from beehive.config import Duration
+from beehive.message import Draining
 from beehive.messages.kubernetes import (
     LeadershipChanged,
     Patched,
     PatchNode,
     Unreachable,
 )
-from beehive.messages.runtime import Draining
 from tests.support.contracts.api_fixture import NODES, ApiFixture, Object
 from tests.support.contracts.faults import Proxy, calls, hangs
 from tests.support.contracts.informer import guards, leading, op
