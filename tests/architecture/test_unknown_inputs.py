@@ -472,7 +472,7 @@ GATE = re.compile(r"^ *(?:async )?def _?((?:check|verify|refuse|require)(?:_\w+)
 FILES_WITH_GATES = (
     "attempt/hooks.py", "host/backups/backup.py", "host/system/package_locks.py", "host/system/reboots.py",
     "host/backups/restorable.py",
-    "kinds/kubeadm/*.py", "kinds/packages/*.py", "kinds/reboot/*.py", "../clients/images/signatures.py",
+    "kinds/kubeadm/*.py", "kinds/packages/*.py", "kinds/reboot/*.py", "../clients/images/cosign/signatures.py",
 )  # fmt: skip
 
 

@@ -4,6 +4,7 @@ It records each release that has no directory yet, or those that are named as ar
 something more. A failing compatibility test is never fixed by changing a golden file.
 
 * `samples/`, `wire.json`, `python-api.json`, `surface/`: written by the released code, the same on every run.
+  Only the previous release has the last two, so delete them from the one before when you record a release.
 * `cluster/`, `disk/`: what a released cloud and agent stored on a real API server and a host, during one upgrade
   that succeeded and one that was rolled back, and during a rollout for a second target. Their keys and tokens were
   made for that run and protect nothing.
@@ -38,7 +39,10 @@ def record_code(golden: Path) -> None:
         write(golden / f"samples/{name}.json", formats.samples(name))
     wire = {name: {"frame": one, "read": frames.read(name, one)} for name, one in frames.written().items()}
     write(golden / "wire.json", wire)
-    lines = (f" {json.dumps(name)}: {json.dumps(one)}" for name, one in python_api.record(top).items())
+    if os.environ[MARK] != RELEASES[-1].version:
+        return
+
+    lines = (f" {json.dumps(name)}: {json.dumps(one)}" for name, one in python_api.record().items())
     (golden / "python-api.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
     (golden / "surface").mkdir(exist_ok=True)
     for topic, facts in surface.facts(top).items():

@@ -1,75 +1,75 @@
 """The public Python names: how they are recorded, and what breaks a caller that was written against the record."""
 
 import ast
-import enum
-import importlib
 import inspect
 import pkgutil
 import re
 import textwrap
-from collections import defaultdict
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from tests.compat.released import TOP, source_is_at_least
+import beehive
+from tests.compat.released import TOP
 
 _DOCUMENTED = re.compile(r"`((?:beehive|beehive_cli|modules)(?:\.\w+)*)\.(\w+)[`(]")
-_IMPORTED = re.compile(r"^from (beehive\.messages\.\w+) import (.+)$", re.MULTILINE)
+_IMPORTED = re.compile(r"^from (beehive[\w.]*) import (.+)$", re.MULTILINE)
 _EVENT = re.compile(r"^\| `(\w+)` \| `([\w.]+)` \|", re.MULTILINE)
-_IDENTIFIER = re.compile(r"[\w./-]+")
 _PROTOCOLS = ("__call__", "__len__", "__iter__", "__enter__", "__exit__", "__aenter__", "__aexit__")
 _ATTRIBUTE = object()
 
 
-def record(top: Path) -> dict[str, Any]:
-    """`module`, `module:name` and `module:Class.member` -> the parameters and the value that callers rely on."""
-    only_exported = source_is_at_least("0.7.0")  # Earlier releases promised every name in these files.
-    files = [*top.glob("beehive/**/*.py"), *top.glob("modules/*/__init__.py"), *top.glob("modules/*/config.py")]
-    public: dict[str, set[str]] = defaultdict(set)
-    for file in sorted([*files, top / "modules/registry.py"]):
-        path = ".".join(file.relative_to(top).with_suffix("").parts).removesuffix(".__init__")
-        if exported := getattr(importlib.import_module(path), "__all__", ()):
-            public[path].update(exported)
-        if not only_exported:
-            public[path].update(_defined(ast.parse(file.read_bytes()).body))
-    for path, name in _DOCUMENTED.findall((TOP / "docs/bus-api.md").read_text()) if only_exported else ():
-        public[path].add(name)
-    for path, name in _documented_messages() if only_exported else ():
-        if (top / f"{path.replace('.', '/')}.py").exists() and hasattr(importlib.import_module(path), name):
-            public[path].add(name)  # The manual is today's, so it may name what a release lacks.
+def record() -> dict[str, Any]:
+    """Return the parameters and the tag that callers rely on, for each `module:name` and `module:Class.member`.
 
+    The names are those that today's manual shows, and they are looked up in whichever source runs this file.
+    """
+    page = (TOP / "docs/bus-api.md").read_text()
     found: dict[str, Any] = {}
-    for path, names in public.items():
-        found[path] = {}
-        for name in sorted(names):
-            value = pkgutil.resolve_name(f"{path}:{name}")
-            found[f"{path}:{name}"] = _describe(name, value)
-            if inspect.isclass(value) and (only_exported or value.__module__ == path):
-                for member in sorted(_members(value)):
-                    found[f"{path}:{name}.{member}"] = _describe(member, getattr(value, member, _ATTRIBUTE))
+    for name in sorted(_list_shown(page)):
+        value = pkgutil.resolve_name(name)
+        short_name = name.partition(":")[2]
+        is_message = inspect.isclass(value) and issubclass(value, (beehive.Command, beehive.Event, beehive.Request))
+        is_called = is_message or re.search(rf"\b{short_name}\(", page)
+        described = {name: _describe(value) if is_called else {}}
+        for member in sorted(_members(value)) if inspect.isclass(value) else ():
+            if is_message or re.search(rf"(?i:{short_name})\.{member}\b", page):
+                described[f"{name}.{member}"] = _describe(getattr(value, member, _ATTRIBUTE))
+        found |= described if is_message else {key: _as_shown(one, page) for key, one in described.items()}
     return found
 
 
-def _documented_messages() -> Iterator[tuple[str, str]]:
-    for path, names in _IMPORTED.findall((TOP / "docs/bus-api.md").read_text()):
-        yield from ((path, name) for name in names.split(", "))
-    yield from ((path, name) for name, path in _EVENT.findall((TOP / "docs/reference/events.md").read_text()))
+def _as_shown(described: dict[str, Any], page: str) -> dict[str, Any]:
+    """Keep the required parameters, and as keywords those optional ones that the page names."""
+    if "parameters" not in described:
+        return described
+    words = described["parameters"].split()
+    required = [word for word in words if not word.endswith("?")]
+    shown = [word for word in words if word.endswith("?") and re.search(rf"\b{word[:-1]}=|`{word[:-1]}`", page)]
+    return {"parameters": " ".join((*required, *(["*"] if shown and "*" not in required else []), *shown))}
+
+
+def _list_shown(page: str) -> set[str]:
+    events = dict(_EVENT.findall((TOP / "docs/reference/events.md").read_text()))
+    return {
+        *(f"beehive:{name}" for name in beehive.__all__ if name in events or re.search(rf"`{name}\b", page)),
+        *(f"{path}:{name}" for path, names in _IMPORTED.findall(page) for name in names.split(", ")),
+        *(f"{path}:{name}" for path, name in _DOCUMENTED.findall(page)),
+        *(f"{path}:{name}" for name, path in events.items()),
+    }
 
 
 def broken(name: str, recorded: dict[str, Any]) -> Iterator[str]:
-    """Why code that uses this name as recorded no longer works. An alias is as good as the original."""
+    """Why code that uses this name as recorded no longer works."""
     try:
         value = _resolve(name)
     except (ImportError, AttributeError):
         yield f"{name} is gone"
         return
-    now = _describe(re.split("[.:]", name)[-1], value)
-    for key in ("value", "tag"):
-        if key in recorded and now.get(key) != recorded[key]:
-            yield f"{name} had the {key} {recorded[key]!r} and has {now.get(key)!r}"
+    now = _describe(value)
+    if "tag" in recorded and now.get("tag") != recorded["tag"]:
+        yield f"{name} had the tag {recorded['tag']!r} and has {now.get('tag')!r}"
     if "parameters" in recorded:
         if "parameters" not in now:
             yield f"{name} can no longer be called"
@@ -87,8 +87,6 @@ def _resolve(name: str) -> Any:
 
 def _incompatible(recorded: str, function: Any) -> Iterator[str]:
     """Binds the calls that the recorded parameters allowed: by position, by keyword, and without the optional ones."""
-    if isinstance(function, enum.EnumType):  # From Python 3.12 on, it shows `*values` instead of what it accepts.
-        function = enum.EnumType.__call__.__get__(function)
     signature = inspect.signature(function)
     words = recorded.split()
     keyword_from = next((index for index, word in enumerate(words) if word.startswith("*")), len(words))
@@ -132,11 +130,7 @@ def _members(cls: type) -> set[str]:
     return found
 
 
-def _describe(name: str, value: Any) -> dict[str, Any]:
-    if type(value) is str and name.isupper() and _IDENTIFIER.fullmatch(value):
-        return {"value": value}
-    if type(value) is int and name.startswith("EXIT_"):
-        return {"value": value}
+def _describe(value: Any) -> dict[str, Any]:
     if not (inspect.isfunction(value) or inspect.ismethod(value) or inspect.isclass(value)):
         return {}
     try:

@@ -16,7 +16,7 @@ from tests.compat.internals import internal
 
 crd = internal("beehive.api.crd:crd")
 REASONS = internal("beehive.api.reasons:REASONS")
-KERNEL = internal("beehive.metrics:KERNEL")
+CORE_METRICS = internal("beehive.metrics:CORE_METRICS")
 sections = internal("beehive.runtime:sections")
 
 
@@ -81,7 +81,7 @@ def _argparse(parser: argparse.ArgumentParser, path: str) -> Iterator[str]:
 
 def _metrics() -> Iterator[str]:
     declared = internal("modules.console.papers:declared")
-    for metric in (*KERNEL, *(one for spec in MODULES for one in declared(spec))):
+    for metric in (*CORE_METRICS, *(one for spec in MODULES for one in declared(spec))):
         yield f"{metric.name} {metric.kind}"
         yield from (f"{metric.name} label {label}" for label in metric.labels)
 

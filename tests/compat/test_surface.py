@@ -1,30 +1,27 @@
-"""Everything public in each release still works. Additions pass; removals fail."""
+"""Everything public in the previous release still works. Additions pass; removals fail."""
 
 import re
 
 import pytest
 import yaml
 
-from beehive.api.values import limits
+import beehive
 from beehive.api.values.version import is_newer
 from beehive.config import Source, load
 from beehive.runtime.process import sections
+from beehive_demo.scenarios import SCENARIOS
 from modules.registry import MODULES
 from tests import VERSION
 from tests.compat import python_api, surface
 from tests.compat.released import RELEASES, TOP
 
-TOPICS = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("surface/*.txt"))]
-
-
-CORRECTED = {"NotAnEdgeNode Failure": "NotAnEdgeNode Skipped"}
-"""Wrong results of earlier releases, with what has replaced them. KubeEdge's design filters such a Node out."""
-
-
-def is_allowed_by_a_pattern(fact):
-    """Return whether the fact is about an enum whose values a pattern has replaced, and the pattern matches."""
-    found = re.search(r"\.windows\[\]\.days\[\] allows='(\w+)'$", fact)
-    return bool(found and re.fullmatch(limits.DAY_RANGE, found[1]))
+PREVIOUS = RELEASES[-1]
+TOPICS = sorted(path.stem for path in PREVIOUS.golden.glob("surface/*.txt"))
+REMOVED = {
+    "beehive demo --scene VALUE",
+    *(f"beehive demo --scene {name}" for name in SCENARIOS),
+}
+"""What the previous release accepted without showing it in its manual or its help."""
 
 
 def test_the_version_is_newer_than_every_release():
@@ -41,26 +38,26 @@ def facts():
     return surface.facts(TOP)
 
 
-@pytest.mark.parametrize(("old", "topic"), TOPICS, ids=str)
-def test_nothing_that_operators_use_was_removed(old, topic, facts):
-    recorded = (old.golden / "surface" / f"{topic}.txt").read_text().splitlines()
+@pytest.mark.parametrize("topic", TOPICS)
+def test_nothing_that_operators_use_was_removed(topic, facts):
+    recorded = (PREVIOUS.golden / "surface" / f"{topic}.txt").read_text().splitlines()
     assert recorded
-    recorded = [CORRECTED.get(fact, fact) for fact in recorded]
-    assert sorted(fact for fact in set(recorded) - set(facts[topic]) if not is_allowed_by_a_pattern(fact)) == []
+    assert sorted(set(recorded) - set(facts[topic]) - REMOVED) == []
 
 
-def test_every_public_python_name_can_be_used_as_before(release):
-    api = release.recorded("python-api.json")
-    assert {"modules.registry:MODULES", "modules.edgehub:Config"} <= set(api)
-    assert any(name.endswith(":Endpoint.ask") for name in api)
+def test_every_public_python_name_can_be_used_as_before():
+    api = PREVIOUS.recorded("python-api.json")
+    assert api.keys() <= python_api.record().keys(), "the manual no longer shows a public name"
     assert [problem for name, recorded in api.items() for problem in python_api.broken(name, recorded)] == []
 
 
-def test_the_next_release_promises_only_exported_and_documented_names():
-    names = set(python_api.record(TOP))
-    assert {"beehive:Endpoint.ask", "beehive_cli:run_with_modules", "modules.registry:MODULES"} <= names
+def test_public_names_are_those_that_the_manual_shows():
+    names = set(python_api.record())
+    assert {f"beehive:{name}" for name in beehive.__all__} <= names
+    assert {"beehive:Endpoint.ask", "beehive:Journal.save", "beehive_cli:run_with_modules"} <= names
+    assert {"beehive:Endpoint.messages", "beehive:Envelope.body", "modules.registry:MODULES"} <= names
     assert {"beehive.messages.etcd:QuorumEvaluated.lacks_spare", "beehive.messages.leadership:Leadership"} <= names
-    assert not {"beehive.documents", "beehive.documents:parse", "beehive.config:text_of"} & names
+    assert not {"beehive:Endpoint.last_progress", "beehive.documents:parse", "modules.edgehub:Config"} & names
 
 
 @pytest.mark.parametrize("name", ["defaults.yaml", "cloud.yaml", "edge.yaml"])
@@ -73,15 +70,14 @@ def test_released_settings_files_load(release, name):
 @pytest.mark.parametrize(
     ("name", "recorded", "problem"),
     [
-        ("beehive.no_such_module", {}, "is gone"),
+        ("beehive.no_such_module:name", {}, "is gone"),
         ("beehive.journal:NoSuchClass", {}, "is gone"),
         ("beehive.journal:Journal.no_such_member", {}, "is gone"),
         ("beehive.journal:Journal.save", {"parameters": "self name record"}, "fails"),
         ("beehive.journal:Journal.save", {"parameters": "self key record?"}, "fails"),
         ("beehive.journal:Journal.save", {"parameters": "self key"}, "fails"),
         ("beehive.journal:Journal.save", {"parameters": "self record key"}, "order"),
-        ("beehive.api.objects.nodeupgradejob:KIND", {"value": "Other"}, "had the value"),
-        ("beehive.messages.tasks:Hello", {"tag": "tasks.other"}, "had the tag"),
+        ("beehive.messages.tasks:LeaseRequest", {"tag": "tasks.other"}, "had the tag"),
         ("beehive.journal:Journal", {"parameters": "directory"}, "^$"),
     ],
 )

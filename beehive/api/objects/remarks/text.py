@@ -27,8 +27,17 @@ def read_remarks(*messages: str) -> tuple[Remark, ...]:
     return combined(filter(None, map(_read_remark, parts)))
 
 
+def _find_unverified(part: str) -> str:
+    """Return the remark on ignored probes or unverified targets, which can also follow other words."""
+    for code in (RemarkCode.UNVERIFIED_TARGETS, RemarkCode.IGNORED_PROBES):
+        _, heading, rest = part.partition(code.heading)
+        if heading:
+            return heading + rest.partition(";")[0]
+    return ""
+
+
 def _read_remark(part: str) -> Remark | None:
-    part = find_unverified(part) or part
+    part = _find_unverified(part) or part
     if part.startswith(_PREFIXES):
         code = next(code for prefix, code in _BY_PREFIX.items() if part.startswith(prefix))
     elif _IGNORED_SETTINGS.match(part):

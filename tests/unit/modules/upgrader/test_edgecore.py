@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from beehive.api.objects.remarks.text import find_warnings, read_remarks
+from beehive.api.objects.remarks.text import read_remarks
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt import verify
 from modules.upgrader.attempt.kind import Outcome
@@ -26,6 +26,7 @@ from modules.upgrader.versions import planning
 from modules.upgrader.versions.restore import Restore
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 from tests.support.upgrader.broker import last_notes
+from tests.support.upgrader.messages import find_warnings
 from tests.support.upgrader.updates import preview_of
 
 KUBELET = "modules.edged.tailoredKubeletConfig"

@@ -7,13 +7,14 @@ from hypothesis import strategies as st
 
 from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.api.objects.remarks.status import as_bits, remarks_of, warnings_of
-from beehive.api.objects.remarks.text import MAX_MESSAGE, find_warnings, read_remarks, write_message
+from beehive.api.objects.remarks.text import MAX_MESSAGE, read_remarks, write_message
 from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
 from beehive_cli.job.node_table import host_warnings
 from modules.taskmanager.cloud.plan.reports import merge
 from modules.taskmanager.cloud.plan.size import fitted, size
 from tests.support.fakes.jobs import a_job, a_node, an_entry, result, rolled_back, success
 from tests.support.taskmanager.planning import settled
+from tests.support.upgrader.messages import find_warnings
 
 JOB = a_job("n1")
 STARTED = an_entry("n1", phase="InProgress", attempt=1)

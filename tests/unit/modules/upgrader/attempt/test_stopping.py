@@ -8,7 +8,6 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.objects.remarks.text import find_warnings
 from modules.clients.linux import procfs
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.remarks import ON_PROCESSES
@@ -19,6 +18,7 @@ from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
 from tests.support.fakes.peers import alone
 from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import done, upgrader
+from tests.support.upgrader.messages import find_warnings
 
 OWN = replace(SCRIPT, service="broker", executable="/opt/broker")
 IDLES = "while :; do sleep 0.05; done"
