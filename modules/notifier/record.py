@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
+from beehive.api.earlier.notifications import read_shared_record
 from beehive.api.nodes import stray_agents
 from beehive.text import listed
 from modules.notifier.notices import HOSTS_SUBJECT, NEWS_SECONDS, SUCCESS, Notice
@@ -137,22 +138,13 @@ def decode(data: Mapping[str, str]) -> dict[str, Receiver]:
 
 
 def new_receiver(data: Mapping[str, str], now: float) -> Receiver:
-    """Return the record of a new URL. It takes over the one record that release 0.6.0 kept for all URLs."""
-    try:
-        shared = msgspec.json.decode(data.get("sent", ""), type=dict[str, str])
-    except msgspec.MsgspecError:
+    """Return the record of a URL that has none."""
+    shared = read_shared_record(data)
+    if shared is None:
         return Receiver(int(now))
     return Receiver(0, {subject: Sent(occurrence, int(now)) for subject, occurrence in shared.items()})
 
 
 def encode(receivers: Mapping[str, Receiver]) -> dict[str, str]:
-    """Return the ConfigMap's data.
-
-    After a downgrade, the empty `sent` keeps release 0.6.0 from repeating anything, and the empty `hosts` keeps
-    releases 0.7.0 and 0.8.0 from remembering problems that have ended since.
-    """
-    return {
-        "receivers": msgspec.json.encode(receivers, order="sorted").decode(),
-        "hosts": "[]",
-        "sent": "",
-    }
+    """Return the ConfigMap's data."""
+    return {"receivers": msgspec.json.encode(receivers, order="sorted").decode()}

@@ -1,11 +1,6 @@
-"""Add to the Nodes what releases up to 0.8.0 have stored only in their jobs, or without an entry for an outage.
+"""Add to a Node what releases up to 0.8.0 have stored only in their jobs, or without an entry for an outage."""
 
-This is the only place that searches jobs for what has happened to a host. It also covers the moment between a job's
-result and the patch of the Node.
-"""
-
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -16,32 +11,19 @@ from beehive.api.nodes.last_change import CHANGED_NOTHING, LAST_CHANGE, LastChan
 from beehive.api.nodes.node import Node
 from beehive.api.nodes.outages import OUTAGES, Outages, after_change, after_entry, encode_outages, outages_on
 from beehive.api.nodes.rollout_records import installation_key, installation_on
-from beehive.api.objects.kinds import kind_of
-from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.api.objects.reasons import ReasonCode
 from beehive.environment import parse_time
-from modules.rules.attention import results
-from modules.rules.soak.running_time import DAY
+
+_DAY = 86400
+_Result = tuple[NodeUpgradeJob, NodeEntry]
 
 
-def with_records(
-    suspects: Mapping[str, Node], nodes: Mapping[str, Node], jobs: Sequence[NodeUpgradeJob]
-) -> Iterator[Node]:
-    """Yield the suspects, and any other Node on which a job has failed, with the records of today's release."""
-    failed = (failure.entry.node_name for failure in results.find_failures(jobs, nodes))
-    wanted = {**{name: nodes[name] for name in failed}, **suspects}
-    by_node = defaultdict(list)
-    for result in results.find_last_results(jobs, wanted, (*CHANGED_NOTHING, *results.NEEDED_NOTHING)):
-        if kind_of(result.job).disrupts:
-            by_node[result.entry.node_name].append(result)
-    for name, node in wanted.items():
-        yield _complete(node, by_node[name])
-
-
-def _complete(node: Node, in_jobs: Sequence[results.Result]) -> Node:
+def with_records(node: Node, in_jobs: Sequence[_Result]) -> Node:
+    """Return the Node with the records of today's release. `in_jobs` has its last results in the jobs that disrupt."""
     last = last_change_on(node)
     known_until = last.ended if last and last.keeps_outages else ""
-    changes: list[tuple[LastChange, results.Result | str]] = [*_list_on_node(node, last)]
+    changes: list[tuple[LastChange, _Result | str]] = [*_list_on_node(node, last)]
     changes += [(last_change_of(*result), result) for result in in_jobs]
     # Of each target, the last change counts. A job says more than the Node's record of the same change.
     changes.sort(key=lambda item: item[0].ended)
@@ -78,7 +60,7 @@ def _may_still_matter(change: LastChange, node: Node) -> bool:
     if target is None or target.health is None:
         return True
     if outage := outages_on(node).get(target.name):
-        return parse_time(outage.since) <= parse_time(change.ended) + DAY
+        return parse_time(outage.since) <= parse_time(change.ended) + _DAY
     return (target.health.state, target.health.host) != (UNKNOWN_HEALTH, HOST_RECOVERING)
 
 

@@ -29,7 +29,7 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     """When the job was created, by the API server's clock."""
     stage: str = ""
     release: str = ""
-    """The ID of the release. It is empty if Beehive 0.2.0 created the job."""
+    """The ID of the release. It is empty if the job does not name it."""
     version: str = ""
     """The version of the release, also in a rollback."""
     rollback: bool = False

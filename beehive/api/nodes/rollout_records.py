@@ -59,7 +59,7 @@ class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_default
 
 
 def release_of(job: NodeUpgradeJob) -> JobRelease:
-    """Return the job's annotation. It is empty for a job that no rollout created, or that Beehive 0.2.0 did."""
+    """Return the job's annotation. It is empty if the job has none, as when no rollout has created it."""
     return _decoded_release((job.metadata.annotations or {}).get(api.RELEASE_ANNOTATION, "{}"))
 
 

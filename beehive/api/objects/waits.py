@@ -3,7 +3,6 @@
 A rollout and a policy pass on the waits of their job unchanged. `status.waiting` has the same waits as one line.
 """
 
-import re
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Protocol
@@ -11,10 +10,10 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.earlier.waits import read_awaited_job
 from beehive.text import one_line
 
 _MAX_NAMED = 3
-_RELEASED_OTHER_JOB = re.compile(r" of job (\S++) is in progress")
 
 
 class WaitCode(StrEnum):
@@ -135,14 +134,11 @@ def line_of(waits: Iterable[WaitStatus], limit: int = 1024) -> str:
 
 
 def waits_of(status: _Status) -> tuple[WaitStatus, ...]:
-    """Return the waits of a status that any release has written.
-
-    Releases up to 0.7.0 write only the line. After a return to one, a job keeps its last waits, which are then stale.
-    """
+    """Return the waits of a status. If they do not match its line, which every release writes, that line counts."""
     if not status.waiting:
         return ()
     if status.waits and line_of(status.waits, len(status.waiting)) == status.waiting:
         return status.waits
-    if other_job := _RELEASED_OTHER_JOB.search(status.waiting):
-        return (wait_of(WaitCode.SHARED_GATE, status.waiting, job=other_job[1]),)
+    if other_job := read_awaited_job(status.waiting):
+        return (wait_of(WaitCode.SHARED_GATE, status.waiting, job=other_job),)
     return (wait_of(WaitCode.UNKNOWN, status.waiting),)

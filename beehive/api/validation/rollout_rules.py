@@ -50,7 +50,7 @@ def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[FieldError]:
 
 
 def empty_range(spec: NodeRolloutSpec) -> list[FieldError]:
-    """Return an error if no version can be in the range of `follow.tags`. Release 0.6.0 accepted that."""
+    """Return an error if no version can be in the range of `follow.tags`. A stored rollout may have that."""
     tags = read_range(spec.follow.tags) if spec.follow else None
     if tags is None or any(map(tags.has, tags.list_edges())):
         return []

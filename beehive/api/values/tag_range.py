@@ -1,4 +1,4 @@
-"""Read the range in `follow.tags`, as npm and Flux write it or as release 0.6.0 did.
+"""Read the range in `follow.tags`, as npm and Flux write it or as plain comparisons.
 
 A text that `parse_range` accepts keeps that meaning. Any other has npm's, and may also have commas between its parts.
 As in Flux, a lower bound that ends with `-0` admits the pre-releases of all versions in the range.

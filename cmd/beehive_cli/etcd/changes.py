@@ -64,7 +64,7 @@ async def request_removal(client: Client, where: str, member: MemberLine, *, is_
 
 async def await_removal(client: Client, where: str, member: MemberLine, report: Report) -> str | None:
     """Wait until a report lacks the member. Return why it is still there, if that takes too long."""
-    why = "no observer has taken up the request, which needs Beehive 0.8.0 or newer"
+    why = "no observer has taken up the request"
     for _ in range(int(2 * lifetime(report))):
         await asyncio.sleep(1)
         try:

@@ -169,7 +169,7 @@ def count_failures(jobs: Iterable[OwnedJob], stage: str) -> int:
 def has_template(job: NodeUpgradeJob, status: RolloutStatus) -> bool:
     """Return whether a job of the current revision was built from the rollout's present template.
 
-    A job of Beehive 0.2.0 does not name its template, and is assumed to have the revision's first one.
+    A job that does not name its template is assumed to have the revision's first one.
     """
     template = release_of(job).template
     return template == status.revision_hash if template else status.earlier_hashes is None

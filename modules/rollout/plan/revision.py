@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from beehive.api.earlier import rollouts as earlier
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
 from beehive.api.nodes.rollout_records import release_of
 from beehive.api.objects import noderollout as api
 from beehive.api.objects.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
-from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.objects.restored import ORIGINAL_UID, is_copy
+from beehive.api.objects.restored import is_copy
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.values.version import canonical, same
 from beehive.api.values.version_range import is_later
@@ -23,12 +23,13 @@ _MAX_REINSTALL_BYTES = 256 * 1024
 
 
 def find_unrecorded_version(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> str:
-    """Return the version that Beehive 0.2.0 has installed for this rollout, or an empty string."""
-    status = rollout.status
-    if status.uid or not status.revision:
-        return status.unrecorded_version
-    spec = _find_former_spec(rollout, owned)
-    return canonical(spec.version) if spec else ""
+    """Return the version that this rollout has installed without leaving records, or an empty string."""
+    return (_convert_status(rollout, owned) or rollout.status).unrecorded_version
+
+
+def _convert_status(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> RolloutStatus | None:
+    specs = (owned_job.job.spec for owned_job in owned if owned_job.revision == rollout.status.revision)
+    return earlier.convert_status(rollout, specs)
 
 
 def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
@@ -68,8 +69,8 @@ def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
     """Return whether a record of the rollout with this UID, or of an earlier one of its name, is from the revision.
 
     A record with the revision's number must also have its release, because a number can be used again after a restore.
-    Any other record counts only if the revision has adopted the nodes that already got its release. A record from
-    Beehive 0.2.0 names no release.
+    Any other record counts only if the revision has adopted the nodes that already got its release. An inferred
+    record names no release.
     """
     if (record.uid, record.revision) == (uid, revision.revision):
         return record.release in ("", revision.release)
@@ -108,21 +109,19 @@ def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
 def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return the rollout's status, adapted first if this object has not written it.
 
-    That is the case if the rollout is new, was restored from a backup, or was last run by Beehive 0.2.0.
+    That is the case if the rollout is new, was restored from a backup, or has a status without a UID.
     """
     status = rollout.status
     meta = rollout.metadata
     if status.uid == meta.uid:
         return status
-    former = _find_former_spec(rollout, owned) if status.revision and not status.uid else None
-    if former is not None:  # Beehive 0.2.0 has written the status.
-        release = api.release_id(rollout.spec.template if _is_same_release(former, rollout) else former)
-        version = canonical(former.version)
-        status = replace(status, release=release, version=version, unrecorded_version=version)
+    if converted := _convert_status(rollout, owned):
+        status = converted
     elif status.uid:  # The status was restored with the object.
         status = replace(status, attempt=1, revision_hash="", earlier_hashes=None, last_job=0, held=True)
     else:  # The rollout is new, or its status was lost.
-        status = replace(_recover_status(rollout, owned, nodes), held=_is_restored(rollout))
+        is_restored = is_copy(meta) or earlier.has_run_without_uid(rollout)
+        status = replace(_recover_status(rollout, owned, nodes), held=is_restored)
     status = replace(status, uid=meta.uid, adopted=True)
 
     # The nodes that were changed by hand get the version again, as in a new revision. Those are left out whose record
@@ -138,24 +137,6 @@ def _installed(record: Installation, revision: Revision, uid: str) -> bool:
     return record.result == SUCCEEDED and not record.rollback and is_part_of(record, revision, uid)
 
 
-def _find_former_spec(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> NodeUpgradeJobSpec | None:
-    """Return a spec with the release of the revision that Beehive 0.2.0 left, or None if nothing shows it."""
-    if not api.is_revised(rollout):
-        return rollout.spec.template
-    specs = (owned_job.job.spec for owned_job in owned if owned_job.revision == rollout.status.revision)
-    return next((spec for spec in specs if not spec.is_rollback), None)
-
-
-def _is_same_release(spec: NodeUpgradeJobSpec, rollout: NodeRollout) -> bool:
-    """Return whether a job has the template's release.
-
-    If the template only names a registry, the job carries the digests that were looked up there. Those are ignored.
-    """
-    pins = rollout.spec.template.image_digest_gatter
-    comparable = replace(spec, image_digest_gatter=pins) if pins and not pins.by_architecture() else spec
-    return api.release_id(comparable) == api.release_id(rollout.spec.template)
-
-
 def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return the first status. If an earlier one was lost, continue the revision that the jobs and the nodes name."""
     template = rollout.spec.template
@@ -165,17 +146,6 @@ def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Node
         revision = max(revision, rollout.status.revision) + 1
         attempt = 1
     return RolloutStatus(revision=revision, attempt=attempt, release=release, version=canonical(template.version))
-
-
-def _is_restored(rollout: NodeRollout) -> bool:
-    """Return whether a rollout without a status is a restored copy.
-
-    One that Beehive 0.2.0 ran has no annotation with its UID. It is recognised by its undo, retry or approval
-    annotations.
-    """
-    annotations = rollout.metadata.annotations or {}
-    has_requests = any(key in (api.UNDO, api.RETRY) or key.startswith(api.APPROVAL_PREFIX) for key in annotations)
-    return is_copy(rollout.metadata) or (has_requests and ORIGINAL_UID not in annotations)
 
 
 def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> Iterator[tuple[int, int, str]]:

@@ -10,7 +10,7 @@ from beehive.api.nodes.rollout_records import installation_key, installation_on
 from beehive.api.objects import noderollout
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.environment import parse_time, rfc3339
-from modules.rules.attention import agents, certificates, earlier_releases, harm, hosts, inconclusive, undo
+from modules.rules.attention import agents, certificates, harm, hosts, inconclusive, results, undo
 from modules.rules.attention.model import Objects, Problem, Topic
 from modules.rules.selection import selected
 from modules.rules.soak import failure_history
@@ -27,7 +27,7 @@ class _Canary(NamedTuple):
 def judge(objects: Objects, of_work: Sequence[Problem], now: float) -> list[Problem]:
     """Return the problems of the hosts. `of_work` has all others."""
     suspects = {name: node for name, node in objects.nodes.items() if hosts.may_have_problem(node)}
-    nodes = earlier_releases.with_records(suspects, objects.nodes, objects.jobs)
+    nodes = results.with_results(suspects, objects.nodes, objects.jobs)
     canaries = [canary for rollout in objects.rollouts if (canary := _find_canary(rollout, objects))]
     blamed = {
         f"rollout {problem.name}"

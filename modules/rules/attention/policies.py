@@ -94,7 +94,7 @@ def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> 
 
 def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
     status = policy.status
-    if status.stuck and not status.stuck_hosts:  # Release 0.6.0 only counts them.
+    if status.stuck and not status.stuck_hosts:  # A stored status may only count them.
         return problem_of_waits(policy, Topic.HOSTS_STUCK, 0.0)
     stuck = [host for host in status.stuck_hosts or () if now >= parse_time(host.since) + PATIENCE]
     if not stuck:

@@ -1,11 +1,15 @@
 """Read from the jobs what they have achieved on their nodes, and which of their failures have been repaired since."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from beehive.api.earlier.outages import with_records
 from beehive.api.nodes.inventory import HEALTHY, Health, history_key, running_version, target_of
+from beehive.api.nodes.last_change import CHANGED_NOTHING
 from beehive.api.nodes.node import Node, is_ready
 from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import FAILURE, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.values.version import is_newer, same
@@ -138,3 +142,21 @@ def _last_health(node: Node, name: str | None) -> Health | None:
     """Return what the agent has last reported, even if it has left since."""
     target = target_of(node, name)
     return target.health if target else None
+
+
+def with_results(
+    suspects: Mapping[str, Node], nodes: Mapping[str, Node], jobs: Sequence[NodeUpgradeJob]
+) -> Iterator[Node]:
+    """Yield the suspects, and any other Node on which a job has failed, with the results that they do not record.
+
+    This is the only place that searches jobs for what has happened to a host. It also covers the moment between a job's
+    result and the patch of the Node.
+    """
+    failed = (failure.entry.node_name for failure in find_failures(jobs, nodes))
+    wanted = {**{name: nodes[name] for name in failed}, **suspects}
+    by_node = defaultdict(list)
+    for result in find_last_results(jobs, wanted, (*CHANGED_NOTHING, *NEEDED_NOTHING)):
+        if kind_of(result.job).disrupts:
+            by_node[result.entry.node_name].append(result)
+    for name, node in wanted.items():
+        yield with_records(node, by_node[name])

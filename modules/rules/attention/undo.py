@@ -66,7 +66,7 @@ def judge(rollout: NodeRollout, objects: Objects) -> Problem | None:
 
 
 def list_missed(rollout: NodeRollout) -> list[WaitStatus]:
-    """Return why hosts have not gone back. A status of a release up to 0.7.0 has only one text for all of them."""
+    """Return why hosts have not gone back. A status without waits has one text for all of them."""
     if rollout.status.reason != RolloutReason.ROLLBACK_INCOMPLETE:
         return []
     waits = waits_of(rollout.status)

@@ -5,25 +5,19 @@ from collections import defaultdict
 from collections.abc import Iterable
 from functools import lru_cache
 
-from beehive.api.objects.nodeupgradejob import CHECK, ActionResult, NodeEntry
+from beehive.api.earlier.remarks import in_messages
+from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.api.objects.remarks.codes import Remark, RemarkCode, known_code
-from beehive.api.objects.remarks.text import read_remarks
 
 _BITS = {code: 1 << position for position, code in enumerate(RemarkCode)}
 _HEXADECIMAL = re.compile("[0-9a-f]{1,64}")
 
 
 def remarks_of(entry: NodeEntry) -> tuple[Remark, ...]:
-    """Return a node's remarks. An entry that a release up to 0.7.0 has written has them only in its messages."""
+    """Return a node's remarks."""
     if entry.remark_bits:
         return _from_bits(entry.remark_bits)
     return entry.remarks or in_messages(entry.reason, entry.action_flow or ())
-
-
-def in_messages(reason: str, results: tuple[ActionResult, ...]) -> tuple[Remark, ...]:
-    """Return the remarks in a result's message and in that of its last action. Those of a check only predict."""
-    of_action = results[-1].reason if results and results[-1].action != CHECK else ""
-    return read_remarks(reason, of_action) if reason or of_action else ()
 
 
 def warnings_of(entry: NodeEntry) -> tuple[Remark, ...]:

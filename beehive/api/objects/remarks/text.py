@@ -1,6 +1,6 @@
-"""Reads and writes remarks as the text that the agents, clouds and commands up to 0.7.0 use.
+"""Writes remarks into a result's message, which kubectl shows, and finds them in one.
 
-Their messages separate remarks with semicolons, and each is known by its first words. No other code parses a message.
+A message separates remarks with semicolons, and each is known by its first words. No other code parses a message.
 """
 
 import re

@@ -26,8 +26,7 @@ class FactIndex:
         """The nodes that the next update must observe."""
         self._claim: Claim | None = None
         self._unrecorded = ""
-        """The version that Beehive 0.2.0 installed without a record. If it or the claim changes, all nodes are stale.
-        """
+        """The status's `unrecordedVersion`. If it or the claim changes, all nodes are stale."""
         self._jobs: dict[str, OwnedJob] = {}
         self._entries: dict[str, dict[str, NodeEntry]] = {}
         """By node and by the name of a job, the node's entry."""

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.earlier.rollouts import infer_record
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
 from beehive.api.nodes.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
 from beehive.api.nodes.node import Node, has_cordon, is_ready
@@ -227,7 +228,7 @@ def _observe_node(
     # Find the last attempt, and the version that the node runs after it.
     on_node = installation_on(node, installation_key(node, wanted))
     on_host = target.installation if target else None
-    record = _newest_record(node, on_node, on_host, started, shown) or _infer_record(name, history, unrecorded)
+    record = _newest_record(node, on_node, on_host, started, shown) or infer_record(name, history, unrecorded)
     freshness = _find_freshness(node, record, target, observed)
     version = shown if record is None else _find_version(node, record, target, shown, history, freshness)
 
@@ -336,7 +337,7 @@ def _newest_record(
 def _merge_entry(node: Node, on_node: Installation | None, started: JobEntry, shown: str) -> Installation | None:
     """Return the record of a node's attempt, combined from the job's entry and the record on the Node.
 
-    The Node has the result only after the uncordon, and never if Beehive 0.2.0 ran the job.
+    The Node has the result only after the uncordon.
     """
     is_same_job = on_node is not None and on_node.order == started.owned.order
     if on_node and is_same_job and on_node.result and on_node.ended == started.entry.since:
@@ -356,16 +357,6 @@ def _was_replaced(node: Node, entry: NodeEntry) -> bool:
     """Return whether the Node was created after the entry ended, so that the entry may be about another host."""
     has_ended = entry.phase not in (job_api.PENDING, job_api.IN_PROGRESS) and bool(entry.since)
     return has_ended and (node.metadata.creation_timestamp or "") > entry.since
-
-
-def _infer_record(rollout: str, history: Sequence[tuple[str, str]], unrecorded: str) -> Installation | None:
-    """Return the record that Beehive 0.2.0 did not write, if the Node's last upgrade was to the rollout's version."""
-    if not unrecorded or not history:
-        return None
-    old, new = history[-1]
-    if not same(new, unrecorded):
-        return None
-    return Installation(rollout=rollout, version=unrecorded, from_version=old, result=SUCCEEDED, runs=unrecorded)
 
 
 def _find_version(

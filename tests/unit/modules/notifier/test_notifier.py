@@ -9,6 +9,7 @@ from beehive.api.objects.noderollout import Failure, Revision
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive_cli.rollout import actions
+from modules.notifier import record
 from modules.notifier.metrics import FAILING
 from modules.notifier.notices import about_news, as_text
 from modules.rules.attention import Objects
@@ -197,3 +198,11 @@ def test_hosts_text_mentions_nobody_and_formats_nothing():
     text = as_text("@everyone <!channel> <@&123> *a* _b_ `c` [d](e) ~f~\n# g")
     assert not set(text) & set("@<>&*_`[]~#\n")
     assert "everyone" in text
+
+
+def test_record_of_the_earlier_release_is_taken_over_only_once():
+    data = {"sent": '{"uid/begun": "2"}'}
+    data |= record.encode({"first": record.new_receiver(data, 50.0)})
+
+    assert record.decode(data)["first"].sent.keys() == {"uid/begun"}
+    assert record.new_receiver(data, 60.0) == record.Receiver(60)
