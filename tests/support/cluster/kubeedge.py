@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 
@@ -102,8 +103,9 @@ class CloudCore:
 class BeehiveCloud:
     """Beehive's cloud side as a process next to CloudCore, which saves building its image and running a kubelet."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, command: Sequence[object] = _BEEHIVE) -> None:
         self._cluster = cluster
+        self._command = command
         self._config = cluster.directory / "beehive.yaml"
         settings = {
             "runtime": {"data": str(cluster.directory / "beehive")},
@@ -113,13 +115,13 @@ class BeehiveCloud:
         self._config.write_text(json.dumps(settings))
         for kind in ("nodeupgradejobs", "configupdatejobs", "imageprepulljobs", "noderebootjobs", "noderollouts"):
             cluster.api.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=self.run("crd", kind))
-        daemon = cluster.network.start("beehive", *_BEEHIVE, "--mode", "cloud", "--config", self._config)
+        daemon = cluster.network.start("beehive", *command, "--mode", "cloud", "--config", self._config)
         daemon.wait_ready(lambda: cluster.network.run("ss", "-Hltn", "sport = :11002").stdout, 180)
 
     def call(self, *arguments: str) -> CompletedProcess[str]:
         """Run an operator's command."""
         environment = {"KUBECONFIG": str(self._cluster.api.kubeconfig)}
-        return self._cluster.network.run(*_BEEHIVE, *arguments, environment=environment)
+        return self._cluster.network.run(*self._command, *arguments, environment=environment)
 
     def run(self, *arguments: str) -> str:
         """Run an operator's command, which must succeed, and return its output."""
@@ -131,10 +133,10 @@ class BeehiveCloud:
         """Return a join token for this node."""
         return self.run("token", "create", "--node", node, "--config", str(self._config))
 
-    def install_agent(self, node: Node) -> None:
+    def install_agent(self, node: Node, file: Path | None = None) -> None:
         """Install the shipped agent on the host, and join it."""
         node.write("/root/join.token", self.token(node.name))
-        file = edge_file()
+        file = file or edge_file()
         node.receive(file)
         addresses = f"--cloud https://{GATEWAY}:11002 --hub {GATEWAY}:11000"
         node.type(f"./{file.name} edge install {addresses} --token-file join.token --node {node.name}")
