@@ -17,9 +17,9 @@ from beehive.api.v1alpha1 import objects as v1alpha1
 from beehive.api.v1alpha1.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
 from beehive.api.validation.field_errors import FieldError
 from beehive.api.validation.immutability import change_problems
-from beehive.api.validation.job_rules import printable
 from beehive.api.validation.warnings import retry_warnings
 from beehive.api.values import limits
+from beehive.api.values.text_rules import printable
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission

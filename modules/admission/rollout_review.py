@@ -20,8 +20,9 @@ from beehive.api.objects.noderollout import (
     NodeRollout,
 )
 from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
-from beehive.api.validation.job_rules import printable
+from beehive.api.validation import policy_rules
 from beehive.api.validation.rollout_rules import empty_range, rollout_warnings, unlimited_stages
+from beehive.api.values.text_rules import printable
 from modules.admission.review_types import AdmissionRequest, Response, Status
 from modules.admission.validation import policy_problems, rollout_problems
 
@@ -67,7 +68,7 @@ def _evaluate_policy(request: AdmissionRequest, policy: NodeRebootPolicy) -> Res
     problems = [*policy_problems(spec, check_expressions=_has_new_expressions(request)), *_dropped_labels(policy)]
     if problems:
         return _denied(request, problems)
-    return Response(request.uid, True, warnings=tuple(noderebootpolicy.policy_warnings(spec)))
+    return Response(request.uid, True, warnings=tuple(policy_rules.policy_warnings(spec)))
 
 
 def _evaluate_rollout(request: AdmissionRequest, rollout: NodeRollout, *, has_new_stages: bool) -> Response:

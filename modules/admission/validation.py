@@ -7,7 +7,7 @@ from beehive.api.objects import noderebootpolicy
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.noderollout import NodeRolloutSpec
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.validation import rollout_rules
+from beehive.api.validation import policy_rules, rollout_rules
 from beehive.api.validation.field_errors import FieldError
 from beehive.api.validation.immutability import creation_problems
 from beehive.api.validation.job_rules import size_problems
@@ -32,7 +32,7 @@ def rollout_problems(
 
 def policy_problems(spec: noderebootpolicy.RebootPolicySpec, *, check_expressions: bool = True) -> list[FieldError]:
     """Return what is wrong with a reboot policy that fits its CRD's schema."""
-    problems = noderebootpolicy.policy_problems(spec)
+    problems = policy_rules.policy_problems(spec)
     if problems or not check_expressions:
         return problems
     return list(expression_problems(noderebootpolicy.job_spec(spec), "spec.template"))

@@ -21,6 +21,7 @@ from beehive.api.objects.noderollout import READY, STALLED
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.restored import is_copy
 from beehive.api.objects.waits import WaitCode, WaitStatus, line_of, wait_of, waits_of
+from beehive.api.validation import policy_rules
 from beehive.api.values.tolerance import Usage, weigh
 from beehive.environment import rfc3339
 from beehive.messages.tasks import WatchHealth
@@ -66,7 +67,7 @@ def decide(policy: NodeRebootPolicy, observed: Observed) -> Decision:
     status = update_records(policy, jobs, observed)
     status = replace(status, held=_is_held(policy, status, observed), uid=policy.metadata.uid)
     open_job = next((job for job in jobs.values() if not _has_ended(job)), None)
-    if problems := api.policy_problems(policy.spec):
+    if problems := policy_rules.policy_problems(policy.spec):
         status = _with_phase(
             policy, status, api.INVALID, [wait_of(WaitCode.INVALID, "; ".join(problems))], observed.now
         )

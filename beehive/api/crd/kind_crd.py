@@ -9,13 +9,11 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api.crd import schema_rules, upgrade_job_crd
-from beehive.api.crd.openapi import Converter, Schema, merged
-from beehive.api.crd.schema_rules import ABORT_IS_FINAL, MUTABLE, ONE_SELECTOR, immutable
-from beehive.api.objects.kind_specs import ALWAYS, IF_NOT_PRESENT, ConfigUpdate, Pull
+from beehive.api.crd.openapi import Additions, merged, struct_schema
+from beehive.api.crd.schema_rules import ABORT_IS_FINAL, ONE_SELECTOR, Rule, cel, immutable
 from beehive.api.objects.kinds import CONTROL, PULLS, JobKind, own_fields
 from beehive.api.objects.nodeupgradejob import (
     ActionResult,
-    ImageResult,
     JobStatus,
     NodeEntry,
     NodeUpgradeJob,
@@ -23,27 +21,9 @@ from beehive.api.objects.nodeupgradejob import (
     Rollback,
 )
 from beehive.api.v1alpha1 import objects as v1alpha1
-from beehive.api.values import limits
+from beehive.api.values.field_limits import Schema
 
-_RULES = "x-kubernetes-validations"
-_ATOMIC = {"x-kubernetes-list-type": "atomic"}
 _TEXT = {"type": "string"}
-_OWN: Mapping[type[Struct], Mapping[str, Schema]] = {
-    Pull: {
-        "images": {"maxItems": limits.MAX_IMAGES, "items": {"maxLength": limits.MAX_IMAGE_LENGTH}, **_ATOMIC},
-        "imageSecrets": {"maxLength": limits.MAX_PULL_SECRETS * limits.MAX_LABEL_KEY_LENGTH},
-        "retryTimes": {"format": "int32", "minimum": 0, "maximum": limits.MAX_PULL_RETRIES},
-        "pullPolicy": {"enum": [IF_NOT_PRESENT, ALWAYS, ""]},
-    },
-    ConfigUpdate: {
-        "updateFields": {
-            "minProperties": 1,
-            "maxProperties": limits.MAX_UPDATE_FIELDS,
-            "additionalProperties": {"maxLength": limits.MAX_FIELD_VALUE_LENGTH},
-        }
-    },
-    ImageResult: {"status": {"enum": ["True", "False", "Unknown"]}},
-}
 _OF_UPGRADES: Mapping[type[Struct], tuple[str, ...]] = {
     JobStatus: ("digests", "builds", "prefetched", "v1alpha1"),
     NodeEntry: ("historicVersion", "currentVersion", "prefetch", "imageStatus", "changes"),
@@ -71,7 +51,7 @@ def kind_crd(kind: JobKind) -> dict[str, Any]:
     versions = [upgrade_job_crd.served_version(kind.api_version.partition("/")[2], schema, _COLUMNS, stored=True)]
     if kind is PULLS:
         versions.append(upgrade_job_crd.served_version(v1alpha1.VERSION, schema, _COLUMNS, stored=False))
-    return upgrade_job_crd.definition(kind, versions)
+    return upgrade_job_crd.definition(kind.group, kind.name, kind.plural, kind.short_name, versions)
 
 
 def kind_schema(kind: JobKind) -> Schema:
@@ -81,20 +61,17 @@ def kind_schema(kind: JobKind) -> Schema:
     kind's actions. The spec is put together from the shared fields and the kind's own.
     """
     # A property whose schema is None is removed when the schemas are merged.
-    removed: dict[type[Struct], Schema] = {}
+    additions = dict(schema_rules.OF_OBJECTS)
+    additions[ActionResult] = {"properties": {"action": _action(kind)}}
     for struct, names in _OF_UPGRADES.items():
         unused = [name for name in names if name not in kind.entry_fields]
-        removed[struct] = {"properties": dict.fromkeys(unused)}
-    actions = {**schema_rules.OF_FIELDS[ActionResult], "action": _action(kind)}
-    converter = Converter(
-        {**schema_rules.OF_FIELDS, **_OWN, ActionResult: actions}, {**schema_rules.OF_OBJECTS, **removed}
-    )
+        additions[struct] = {"properties": dict.fromkeys(unused)}
 
-    status = converter.struct(JobStatus)
+    status = struct_schema(JobStatus, additions)
     if kind is PULLS:
         status = merged(status, {"properties": _v1alpha1_status(), "required": None})
 
-    whole = upgrade_job_crd.object_schema(NodeUpgradeJob, _spec(kind, converter), status) | schema_rules.OF_THE_OBJECT
+    whole = upgrade_job_crd.object_schema(NodeUpgradeJob, _spec(kind, additions), status) | schema_rules.OF_THE_OBJECT
     texts = {"kind": f"Always {kind.name}.", "spec": f"What to do, and on which nodes. {_ONLY_MUTABLE}"}
     return merged(
         whole,
@@ -109,11 +86,11 @@ def _action(kind: JobKind) -> Schema:
     return {"enum": list(kind.actions), "description": f"One of {', '.join(kind.actions)}."}
 
 
-def _spec(kind: JobKind, converter: Converter) -> Schema:
+def _spec(kind: JobKind, additions: Additions) -> Schema:
     """Return the schema of the kind's spec: its own fields and those that it shares with NodeUpgradeJob."""
     assert kind.work is not None
-    own = converter.struct(kind.work)
-    upgrade = converter.struct(NodeUpgradeJobSpec)["properties"]
+    own = struct_schema(kind.work, additions)
+    upgrade = struct_schema(NodeUpgradeJobSpec, additions)["properties"]
     fields = {name: own["properties"][name] for name in own_fields(kind)}
     for name in kind.shared:
         fields[name] = merged(upgrade[name], {"description": _DESCRIPTIONS.get(name, upgrade[name]["description"])})
@@ -128,14 +105,13 @@ def _spec(kind: JobKind, converter: Converter) -> Schema:
     return outer
 
 
-def _object(fields: Mapping[str, Schema], rules: list[Schema], required: list[str]) -> Schema:
-    """Return the schema of an object with these fields and rules. Fields outside `MUTABLE` cannot change."""
-    fixed = [immutable(name) for name in fields if name not in MUTABLE]
+def _object(fields: Mapping[str, Schema], rules: list[Rule], required: list[str]) -> Schema:
+    """Return the schema of an object with these fields and rules. Most of the fields cannot change."""
     return {
         "type": "object",
         "properties": dict(fields),
         **({"required": required} if required else {}),
-        _RULES: [*rules, *fixed],
+        **cel(*rules, *immutable(fields)),
     }
 
 

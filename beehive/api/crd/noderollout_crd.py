@@ -4,23 +4,18 @@ The template's schema is the job's, without the fields that the rollout manages 
 immutable. `configs/crd/noderollouts.yaml` holds the output, and a test fails if the two differ.
 """
 
-from collections.abc import Mapping
 from typing import Any
 
-from msgspec import Struct
-from msgspec import inspect as shapes
-
 from beehive.api.crd import schema_rules
-from beehive.api.crd.openapi import Converter, Schema
-from beehive.api.crd.upgrade_job_crd import as_yaml, object_schema, served_version
+from beehive.api.crd.openapi import Additions, struct_schema
+from beehive.api.crd.schema_rules import cel
+from beehive.api.crd.upgrade_job_crd import as_yaml, definition, object_schema, served_version
 from beehive.api.objects import noderollout as api
-from beehive.api.objects.noderollout import Check, Follow, NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
+from beehive.api.objects.noderollout import NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
 from beehive.api.validation import rollout_rules as rules
-from beehive.api.values import limits
-from beehive.api.values.version_range import MAX_RANGE_LENGTH
+from beehive.api.values.field_limits import CEL_RULES, Schema
 
 NAME = f"{api.PLURAL}.{api.GROUP}"
-_RULES = "x-kubernetes-validations"
 _COLUMNS = (
     ("Version", ".spec.template.version", "string", 0),
     ("Phase", ".status.phase", "string", 0),
@@ -34,26 +29,12 @@ _COLUMNS = (
 )
 
 
-def _validations(*pairs: tuple[str, str]) -> Schema:
-    return {_RULES: [{"rule": rule, "message": message} for rule, message in pairs]}
-
-
-def _name(example: str, *more: tuple[str, str]) -> Schema:
-    advice = f"not a valid name; write lower-case letters, digits and hyphens, such as {example}"
-    return {"maxLength": rules.MAX_STAGE_NAME_LENGTH} | _validations(
-        (f"self.matches(r'^({rules.STAGE_NAME})$')", advice), *more
-    )
-
-
-def _named_list(most: int) -> Schema:
-    """Return the schema of a list with unique names. It is atomic, so that server-side apply keeps its order."""
-    unique = (
+_UNIQUE_NAMES = cel(
+    (
         "self.all(one, self.exists_one(other, other.name == one.name))",
         "two items have the same name; write names like wave-1 and wave-2",
     )
-    return {"maxItems": most, "x-kubernetes-list-type": "atomic"} | _validations(unique)
-
-
+)
 _SIZE = (
     "type(self) == int ? self >= 1 : self.endsWith('%')",
     'not a size; write a count such as 3 or a percentage such as "5%"',
@@ -76,59 +57,17 @@ _LIMITED_IF_NEW = (
 )
 _STAYS_LIMITED = (f"!({_LIMITED.format('oldSelf')}) || {_LIMITED.format('self')}", rules.EMPTY_SELECTOR)
 """These two spare a rollout that an earlier release has stored. Kubernetes 1.29 would refuse every write to it."""
-_OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
-    **schema_rules.OF_FIELDS,
-    NodeRolloutSpec: {
-        "stages": _named_list(rules.MAX_STAGES),
-        "onFailure": {"enum": list(rules.ON_FAILURE)},
-        "historyLimit": {"format": "int32", "minimum": 0, "maximum": rules.MAX_HISTORY},
-        "via": {"maxItems": rules.MAX_VIA, "x-kubernetes-list-type": "atomic"},
-    },
-    Follow: {
-        "channel": {"maxLength": rules.MAX_CHANNEL_LENGTH},
-        "tags": {"maxLength": MAX_RANGE_LENGTH},
-        "minAgeSeconds": {"format": "int32", "minimum": 0, "maximum": limits.MAX_SECONDS},
-    },
-    Stage: {
-        "name": _name("canary", _RESERVED),
-        "size": {"maxLength": limits.MAX_TOLERANCE_LENGTH} | _validations(_SIZE),
-        "soakSeconds": {"format": "int32", "minimum": 0, "maximum": limits.MAX_SECONDS},
-        "checks": _named_list(rules.MAX_CHECKS),
-        "approval": {"enum": list(rules.APPROVALS)},
-    },
-    Check: {"name": _name("errors"), "query": {"minLength": 1, "maxLength": rules.MAX_QUERY_LENGTH}},
-    RolloutStatus: {
-        "observedGeneration": {"format": "int64"},
-        "stages": {"x-kubernetes-list-type": "atomic"},
-        "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
-    },
+_ADDITIONS: Additions = {
+    **schema_rules.OF_OBJECTS,
+    NodeRolloutSpec: {"properties": {"stages": _UNIQUE_NAMES}, **cel(_STAYS_LIMITED)},
+    Stage: {"properties": {"name": cel(_RESERVED), "size": cel(_SIZE), "checks": _UNIQUE_NAMES}},
 }
-
-
-class _Converter(Converter):
-    """A converter that also knows Kubernetes' int-or-string."""
-
-    def _type(self, type_: shapes.Type) -> Schema:
-        members = {type(member) for member in type_.types} if isinstance(type_, shapes.UnionType) else set()
-        if {shapes.IntType, shapes.StrType} <= members:
-            return {"x-kubernetes-int-or-string": True}
-        return super()._type(type_)
 
 
 def rollout_crd() -> dict[str, Any]:
     """Return the CRD as a JSON object."""
-    names = {"kind": api.KIND, "listKind": f"{api.KIND}List", "plural": api.PLURAL, "singular": api.KIND.lower()}
-    return {
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": {"name": NAME},
-        "spec": {
-            "group": api.GROUP,
-            "scope": "Cluster",
-            "names": {**names, "shortNames": ["nro"], "categories": ["beehive"]},
-            "versions": [served_version(api.VERSION, rollout_schema(), _COLUMNS, stored=True)],
-        },
-    }
+    version = served_version(api.VERSION, rollout_schema(), _COLUMNS, stored=True)
+    return definition(api.GROUP, api.KIND, api.PLURAL, "nro", [version])
 
 
 def rollout_crd_yaml() -> str:
@@ -138,15 +77,14 @@ def rollout_crd_yaml() -> str:
 
 def rollout_schema() -> Schema:
     """Return the structural schema."""
-    converter = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS)
-    spec = converter.struct(NodeRolloutSpec) | _validations(_STAYS_LIMITED)
+    spec = struct_schema(NodeRolloutSpec, _ADDITIONS)
     spec["properties"]["template"] = as_template(spec["properties"]["template"], api.NOT_IN_TEMPLATE)
     # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
-    status = {**converter.struct(RolloutStatus), "default": {"observedGeneration": -1}}
+    status = {**struct_schema(RolloutStatus, _ADDITIONS), "default": {"observedGeneration": -1}}
     too_long = (
         f"the name of a rollout has at most {rules.MAX_NAME_LENGTH} characters, because it is a label of its jobs"
     )
-    checks = _validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long), _LIMITED_IF_NEW)
+    checks = cel((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long), _LIMITED_IF_NEW)
     return object_schema(NodeRollout, spec, status) | checks
 
 
@@ -156,14 +94,14 @@ def as_template(job_spec: Schema, managed: tuple[str, ...]) -> Schema:
     A rule about a managed field is removed too, because it would refer to a field that the template does not have.
     """
     fields = {name: schema for name, schema in job_spec["properties"].items() if name not in managed}
-    template = {key: value for key, value in job_spec.items() if key != _RULES}
+    template = {key: value for key, value in job_spec.items() if key != CEL_RULES}
     template["properties"] = fields
     kept_rules = []
-    for rule in job_spec[_RULES]:
+    for rule in job_spec[CEL_RULES]:
         restricts_changes = "oldSelf" in rule["rule"]
         uses_managed_field = any(f"self.{name}" in rule["rule"] for name in managed)
         if not restricts_changes and not uses_managed_field:
             kept_rules.append(rule)
     if kept_rules:
-        template[_RULES] = kept_rules
+        template[CEL_RULES] = kept_rules
     return template

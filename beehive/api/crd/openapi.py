@@ -9,55 +9,57 @@ import sys
 from collections.abc import Mapping
 from functools import lru_cache
 from itertools import pairwise
-from typing import Any
+from typing import Any, get_args, get_origin
 
 import msgspec
 from msgspec import Struct
-from msgspec import inspect as shapes
 
-Schema = dict[str, Any]
-Rules = Mapping[type[Struct], Mapping[str, Schema]]
+from beehive.api.values.field_limits import CEL_RULES, Schema, split_annotation
+
+Additions = Mapping[type[Struct], Schema]
+"""By Struct, what is merged into its schema, such as its CEL rules across fields."""
+_SCALARS = {str: "string", int: "integer", bool: "boolean"}
 
 
-class Converter:
-    """A converter from Structs to schemas. `of_fields` and `of_objects` add constraints that types cannot express."""
-
-    def __init__(self, of_fields: Rules, of_objects: Mapping[type[Struct], Schema]) -> None:
-        self._of_fields = of_fields
-        self._of_objects = of_objects
-
-    def struct(self, kind: type[Struct]) -> Schema:
-        """Return the schema of a Struct. Fields without a default are required."""
-        info = shapes.type_info(kind)
-        assert isinstance(info, shapes.StructType)
-        schema: Schema = {
-            "type": "object",
-            "properties": {field.encode_name: self._field(kind, field) for field in info.fields},
+def struct_schema(kind: type[Struct], additions: Additions) -> Schema:
+    """Return the schema of a Struct, with the limits that its fields state. Fields without a default are required."""
+    fields = msgspec.structs.fields(kind)
+    descriptions = docstrings(kind)
+    properties = {
+        field.encode_name: {
+            "description": descriptions[field.name],
+            **_value_schema(field.type, additions, field.default),
         }
-        if required := [field.encode_name for field in info.fields if field.required]:
-            schema["required"] = required
-        return merged(schema, self._of_objects.get(kind, {}))
+        for field in fields
+    }
+    schema: Schema = {"type": "object", "properties": properties}
+    if required := [field.encode_name for field in fields if field.required]:
+        schema["required"] = required
+    return merged(schema, additions.get(kind, {}))
 
-    def _field(self, kind: type[Struct], field: shapes.Field) -> Schema:
-        schema = {"description": docstrings(kind)[field.name], **self._type(field.type)}
-        if _is_declared(field.default):
-            schema["default"] = field.default
-        return merged(schema, self._of_fields.get(kind, {}).get(field.encode_name, {}))
 
-    def _type(self, type_: shapes.Type) -> Schema:
-        match type_:
-            case shapes.UnionType(types=types):
-                (inner,) = (member for member in types if not isinstance(member, shapes.NoneType))
-                return self._type(inner)
-            case shapes.StructType(cls=cls):
-                return self.struct(cls)
-            case shapes.VarTupleType(item_type=item):
-                return {"type": "array", "items": self._type(item)}
-            case shapes.DictType(value_type=shapes.AnyType()):
-                return {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-            case shapes.DictType(value_type=value):
-                return {"type": "object", "additionalProperties": self._type(value)}
-        return {"type": _SCALARS[type(type_)]}
+def _value_schema(annotation: Any, additions: Additions, default: object = None) -> Schema:
+    plain, limits = split_annotation(annotation)
+    schema = _type_schema(plain, additions)
+    if _is_declared(default):
+        schema["default"] = default
+    for limit in limits:
+        schema = merged(schema, limit.schema)
+    return schema
+
+
+def _type_schema(plain: Any, additions: Additions) -> Schema:
+    if plain in _SCALARS:
+        return {"type": _SCALARS[plain]}
+    if plain == int | str | None:
+        return {"x-kubernetes-int-or-string": True}
+    if plain == dict[str, Any]:
+        return {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    if get_origin(plain) is dict:
+        return {"type": "object", "additionalProperties": _value_schema(get_args(plain)[1], additions)}
+    if get_origin(plain) is tuple:
+        return {"type": "array", "items": _value_schema(get_args(plain)[0], additions)}
+    return struct_schema(plain, additions)
 
 
 def _is_declared(default: object) -> bool:
@@ -70,19 +72,15 @@ def defaults(kind: type[Struct]) -> dict[str, object]:
     return {field.encode_name: field.default for field in msgspec.structs.fields(kind) if _is_declared(field.default)}
 
 
-_SCALARS: Mapping[type[shapes.Type], str] = {
-    shapes.StrType: "string",
-    shapes.IntType: "integer",
-    shapes.BoolType: "boolean",
-}
-
-
 def merged(one: Schema, other: Mapping[str, Any]) -> Schema:
-    """Merge two schemas recursively. `other` takes precedence, and a value of None removes the key."""
+    """Merge two schemas recursively. `other` takes precedence, None removes a key, and CEL rules add up."""
     result = dict(one)
     for key, value in other.items():
         existing = result.get(key)
-        result[key] = merged(existing, value) if isinstance(existing, dict) and isinstance(value, dict) else value
+        if isinstance(existing, dict) and isinstance(value, dict):
+            result[key] = merged(existing, value)
+        else:
+            result[key] = [*existing, *value] if existing and key == CEL_RULES else value
     return {key: value for key, value in result.items() if value is not None}
 
 

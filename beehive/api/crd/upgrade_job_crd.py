@@ -10,11 +10,12 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.crd import schema_rules, schema_rules_v1alpha1
-from beehive.api.crd.openapi import Converter, Schema, docstrings
-from beehive.api.objects.kinds import UPGRADES, JobKind
+from beehive.api.crd import schema_rules
+from beehive.api.crd.openapi import docstrings, struct_schema
+from beehive.api.objects.kinds import UPGRADES
 from beehive.api.objects.nodeupgradejob import GROUP, PLURAL, VERSION, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.values.field_limits import Schema
 
 NAME = f"{PLURAL}.{GROUP}"
 CONVERT_PATH = "/convert"
@@ -28,26 +29,26 @@ def crd() -> dict[str, object]:
         served_version(VERSION, schema(), COLUMNS, stored=True),
         served_version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),
     ]
-    return definition(UPGRADES, versions)
+    return definition(GROUP, UPGRADES.name, PLURAL, UPGRADES.short_name, versions)
 
 
-def definition(kind: JobKind, versions: list[dict[str, Any]]) -> dict[str, Any]:
-    """Return the CRD of a kind of job. With several versions, it needs the conversion webhook."""
+def definition(group: str, kind: str, plural: str, short_name: str, versions: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return the CRD of a kind. With several versions, it needs the conversion webhook."""
     # The null removes a URL that a cloud has registered; the API server rejects a URL beside a Service.
     webhook = conversion({"service": {**SERVICE, "path": CONVERT_PATH}, "url": None})
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": kind.crd_name},
+        "metadata": {"name": f"{plural}.{group}"},
         "spec": {
-            "group": kind.group,
+            "group": group,
             "scope": "Cluster",
             "names": {
-                "kind": kind.name,
-                "listKind": f"{kind.name}List",
-                "plural": kind.plural,
-                "singular": kind.name.lower(),
-                "shortNames": [kind.short_name],
+                "kind": kind,
+                "listKind": f"{kind}List",
+                "plural": plural,
+                "singular": kind.lower(),
+                "shortNames": [short_name],
                 "categories": ["beehive"],
             },
             **({"conversion": webhook} if len(versions) > 1 else {}),
@@ -77,18 +78,17 @@ def as_yaml(definition: Mapping[str, object]) -> str:
 
 def schema() -> Schema:
     """Return the structural schema of v1alpha2."""
-    converter = Converter(schema_rules.OF_FIELDS, schema_rules.OF_OBJECTS)
-    return _object_schema(NodeUpgradeJob, converter, NodeUpgradeJobSpec, JobStatus)
+    return _object_schema(NodeUpgradeJob, NodeUpgradeJobSpec, JobStatus)
 
 
 def schema_v1alpha1() -> Schema:
     """Return the structural schema of v1alpha1."""
-    converter = Converter(schema_rules_v1alpha1.OF_FIELDS, schema_rules_v1alpha1.OF_OBJECTS)
-    return _object_schema(v1alpha1.NodeUpgradeJob, converter, v1alpha1.JobSpec, v1alpha1.JobStatus)
+    return _object_schema(v1alpha1.NodeUpgradeJob, v1alpha1.JobSpec, v1alpha1.JobStatus)
 
 
-def _object_schema(kind: type[Struct], converter: Converter, spec: type[Struct], status: type[Struct]) -> Schema:
-    return object_schema(kind, converter.struct(spec), converter.struct(status)) | schema_rules.OF_THE_OBJECT
+def _object_schema(kind: type[Struct], spec: type[Struct], status: type[Struct]) -> Schema:
+    rules = schema_rules.OF_OBJECTS
+    return object_schema(kind, struct_schema(spec, rules), struct_schema(status, rules)) | schema_rules.OF_THE_OBJECT
 
 
 def object_schema(kind: type[Struct], spec: Schema, status: Schema) -> Schema:

@@ -4,12 +4,15 @@ Each Struct holds the spec fields that only its kind has. The CRD is generated f
 journals it as `TaskSpec.work`. `beehive.api.objects.kinds` lists the fields that a kind shares with NodeUpgradeJob.
 """
 
-from typing import TypeAlias
+from typing import Annotated, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import force_setattr
 
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.values import limits
+from beehive.api.values.field_limits import Limit, in_range, matching, max_items, max_length, one_of
+from beehive.api.values.text_rules import is_text, quoted
 from beehive.text import some
 
 PULL = "Pull"
@@ -17,19 +20,40 @@ PULL = "Pull"
 IF_NOT_PRESENT = "IfNotPresent"
 ALWAYS = "Always"
 
+_NOT_AN_IMAGE = "not the name of an image; write one like nginx:1.27"
+_Images = Annotated[
+    tuple[Annotated[str, matching(limits.POD_IMAGE, limits.MAX_IMAGE_LENGTH, _NOT_AN_IMAGE)], ...],
+    Limit({}, bool, lambda _: "it is empty; list the images to pull, such as nginx:1.27"),
+    max_items(64, "{count} images; a job has at most {most}; split the job"),
+]
+_FIELD_PATH = Limit(
+    {},
+    lambda path: path.isprintable() and is_text(path, r"\S.*", 512),
+    lambda path: f"{quoted(path)} is not a path; write one like modules.edgeHub.heartbeat",
+)
+_UpdateFields = Annotated[
+    dict[Annotated[str, _FIELD_PATH], Annotated[str, max_length(8192)]],
+    Limit(
+        {"minProperties": 1, "maxProperties": limits.MAX_UPDATE_FIELDS},
+        lambda fields: 1 <= len(fields) <= limits.MAX_UPDATE_FIELDS,
+        lambda _: f"give 1 to {limits.MAX_UPDATE_FIELDS} fields, such as modules.edgeHub.heartbeat",
+    ),
+]
+"""Only the host knows which fields a target has. No error quotes a value, because it may be secret."""
+
 
 class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Pull"):
     """The images that a node's container runtime pulls."""
 
-    images: tuple[str, ...] = ()
+    images: _Images = ()
     """The images, named as in a Pod, at most 64. They are pulled in this order, and a failure does not stop the
     others."""
-    image_secrets: str = ""
+    image_secrets: Annotated[str, max_length(limits.MAX_PULL_SECRETS * limits.MAX_LABEL_KEY_LENGTH)] = ""
     """The pull Secrets, each as NAMESPACE/NAME, separated by commas. Each must be of the type
     kubernetes.io/dockerconfigjson, in a namespace that the chart lists, and labelled for this use."""
-    retry_times: int = 0
+    retry_times: Annotated[int, in_range(0, 100)] = 0
     """How often the images that failed are tried again. Default 0."""
-    pull_policy: str = IF_NOT_PRESENT
+    pull_policy: Annotated[str, one_of(IF_NOT_PRESENT, ALWAYS, "")] = IF_NOT_PRESENT
     """IfNotPresent, or Always to fetch a tag again that may have moved. An empty string is read as IfNotPresent.
     Default IfNotPresent."""
     pin: bool = False
@@ -51,7 +75,7 @@ class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
 class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="ConfigUpdate"):
     """The settings to change in a target's configuration."""
 
-    update_fields: dict[str, str]
+    update_fields: _UpdateFields
     """By path, such as modules.edgeHub.heartbeat, the new value. A host sets only the fields that its own settings
     allow."""
     restores: str = ""

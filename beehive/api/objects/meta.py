@@ -1,6 +1,11 @@
 """Object metadata, conditions, and the API server's error responses."""
 
+from typing import Annotated
+
 from msgspec import Struct
+
+from beehive.api.values.field_limits import Limit, max_items, max_length
+from beehive.api.values.field_types import Message, Serial, Truth
 
 Strings = dict[str, str]
 
@@ -24,18 +29,25 @@ class ObjectMeta(Struct, frozen=True, kw_only=True, rename="camel", omit_default
 class Condition(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
     """A metav1.Condition. Its transition time changes only when its status does."""
 
-    type: str
+    type: Annotated[str, max_length(316)]
     """The type of the condition, such as Complete."""
-    status: str
+    status: Truth
     """True, False or Unknown."""
     reason: str = ""
     """A CamelCase reason for the status."""
-    message: str = ""
+    message: Message = ""
     """A human-readable message."""
     last_transition_time: str = ""
     """When the status last changed, in RFC 3339, UTC."""
-    observed_generation: int = 0
+    observed_generation: Serial = 0
     """The generation of the spec that the condition refers to."""
+
+
+Conditions = Annotated[
+    tuple[Condition, ...],
+    max_items(16),
+    Limit({"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]}),
+]
 
 
 class Status(Struct, frozen=True, kw_only=True, rename="camel", gc=False):

@@ -1,24 +1,22 @@
-"""The NodeRebootPolicy v1alpha1 types and their validation.
+"""The NodeRebootPolicy v1alpha1 types.
 
 `noderebootpolicy_crd` generates the CRD from these Structs, and `kubectl explain` prints their field docstrings.
 """
 
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Struct
 
 from beehive.api.objects.kinds import REBOOTS, decode_spec
-from beehive.api.objects.meta import Condition, ObjectMeta
+from beehive.api.objects.meta import Conditions, ObjectMeta
 from beehive.api.objects.noderollout import API_VERSION, GROUP, NOT_IN_TEMPLATE, ReadyMark
 from beehive.api.objects.nodeupgradejob import SUCCESSFUL, LabelSelector, NodeEntry, NodeUpgradeJobSpec
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.waits import WaitStatus
-from beehive.api.validation import job_rules
-from beehive.api.validation.field_errors import FieldError
-from beehive.api.validation.rollout_rules import MAX_HISTORY
-from beehive.api.validation.warnings import spec_warnings
 from beehive.api.values import limits
+from beehive.api.values.field_limits import Limit
+from beehive.api.values.field_types import ATOMIC, HistoryLimit
 
 KIND = "NodeRebootPolicy"
 PLURAL = "noderebootpolicies"
@@ -67,7 +65,7 @@ class RebootPolicySpec(Struct, frozen=True, kw_only=True, rename="camel", omit_d
     """The spec of the NodeRebootJobs, without nodes. concurrency and failureTolerate apply to all jobs together."""
     suspend: bool = False
     """While true, no further host is rebooted, and hosts in progress finish. Default false."""
-    history_limit: int = 3
+    history_limit: HistoryLimit = 3
     """How many finished jobs are kept. Default 3."""
     renew_certificates: bool = False
     """Whether a host of K3s or RKE2, or a kubeadm control plane, is also rebooted to renew its certificates, in the
@@ -139,7 +137,7 @@ class StuckHost(Struct, frozen=True, kw_only=True, rename="camel"):
 class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The state of a policy."""
 
-    observed_generation: int = -1
+    observed_generation: Annotated[int, Limit({"format": "int64"})] = -1
     """The generation of the spec that the controller last acted on, or -1 before it has seen the policy."""
     phase: str = ""
     """Idle, Rebooting, Suspended, Stopped or Invalid."""
@@ -159,9 +157,9 @@ class RebootPolicyStatus(Struct, frozen=True, kw_only=True, rename="camel", omit
     """The last value of the annotation beehive.kubeedge.io/resume that the controller has acted on."""
     resumed_job: int = 0
     """The number of the newest job at that time. If that job was aborted, it no longer stops the policy."""
-    hosts: tuple[HostRecord, ...] | None = None
+    hosts: Annotated[tuple[HostRecord, ...] | None, ATOMIC] = None
     """The hosts that the newest job has started, and earlier ones that have failed, rest or still ask for a reboot."""
-    conditions: tuple[Condition, ...] | None = None
+    conditions: Conditions | None = None
     """Ready and Stalled, for kubectl wait and Flux. NeedsAttention appears once it has needed a person."""
     stuck_hosts: tuple[StuckHost, ...] | None = None
     """The 100 hosts that have been stuck for longest."""
@@ -204,40 +202,3 @@ def job_spec(spec: RebootPolicySpec) -> NodeUpgradeJobSpec:
     template = decode_spec(REBOOTS, {"failureTolerate": DEFAULT_TOLERANCE, **own_fields, **managed})
     tolerance = template.failure_tolerate or DEFAULT_TOLERANCE
     return msgspec.structs.replace(template, label_selector=spec.selector, failure_tolerate=tolerance)
-
-
-def policy_problems(spec: RebootPolicySpec) -> list[FieldError]:
-    """Return all validation errors, each with its field. The list is empty for a valid policy."""
-    try:
-        problems = job_rules.field_errors(job_spec(spec))
-    except msgspec.ValidationError as error:
-        return [FieldError("spec.template", str(error))]
-    return list(map(_in_policy, problems))
-
-
-def manifest_problems(name: str, spec: RebootPolicySpec) -> list[FieldError]:
-    """Return the errors of `policy_problems`, and those that the CRD's schema keeps from being stored."""
-    problems = policy_problems(spec)
-    for field in MANAGED_FIELDS:
-        if field in spec.template:
-            advice = f"write spec.{field}" if field == "renewCertificates" else "remove it"
-            problems.append(
-                FieldError(f"spec.template.{field}", f"the policy manages this field of its jobs; {advice}")
-            )
-    if not job_rules.is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
-        advice = f"write up to {MAX_NAME_LENGTH} of a-z, 0-9, - and ., such as monthly"
-        problems.append(FieldError("metadata.name", f'"{job_rules.printable(name)}" is not a valid name; {advice}'))
-    if not 0 <= spec.history_limit <= MAX_HISTORY:
-        problems.append(job_rules.range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
-    return problems
-
-
-def policy_warnings(spec: RebootPolicySpec) -> list[FieldError]:
-    """Return the warnings about a valid policy that may not do what its author expects."""
-    return list(map(_in_policy, spec_warnings(job_spec(spec))))
-
-
-def _in_policy(error: FieldError) -> FieldError:
-    if error.is_below("spec.labelSelector"):
-        return error.moved("spec.labelSelector", "spec.selector")
-    return error.moved("spec", "spec.template")

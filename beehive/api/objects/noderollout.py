@@ -8,16 +8,20 @@ must stay healthy before the next stage begins.
 """
 
 import hashlib
+from typing import Annotated
 
 import msgspec
 from msgspec import Struct
 
-from beehive.api.objects.meta import Condition, ObjectMeta
+from beehive.api.objects.meta import Conditions, ObjectMeta
 from beehive.api.objects.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeUpgradeJobSpec
 from beehive.api.objects.remarks.codes import meaning_of
 from beehive.api.objects.waits import WaitStatus
+from beehive.api.values import limits
+from beehive.api.values.field_limits import CEL_RULES, Limit, matching, max_items, max_length, one_of
+from beehive.api.values.field_types import ATOMIC, HistoryLimit, Seconds
 from beehive.api.values.version import canonical, same
-from beehive.api.values.version_range import is_later
+from beehive.api.values.version_range import MAX_RANGE_LENGTH, is_later
 
 GROUP = "beehive.kubeedge.io"
 VERSION = "v1alpha1"
@@ -81,6 +85,7 @@ SOURCE_UNAVAILABLE = "SourceUnavailable"
 HALT = "Halt"
 ROLL_BACK = "RollBack"
 ROLL_BACK_KEEPING_DATA = "RollBackKeepingData"
+ON_FAILURE = (HALT, ROLL_BACK, ROLL_BACK_KEEPING_DATA)
 AUTOMATIC = "Automatic"
 MANUAL = "Manual"
 # The stage labels of the jobs that belong to no stage.
@@ -129,33 +134,56 @@ PROMOTED_BY = f"{GROUP}/promoted-by"
 RESUMED = f"{GROUP}/resumed"
 """Releases a rollout that is held because it is a restored copy. The value is the copy's UID."""
 
+_MAX_NAME_LENGTH = 40
+_MAX_QUERY_LENGTH = 4096
+_QUERY = Limit(
+    {"minLength": 1, "maxLength": _MAX_QUERY_LENGTH},
+    lambda query: query.strip() and len(query) <= _MAX_QUERY_LENGTH,
+    lambda _: (
+        f'write PromQL of at most {_MAX_QUERY_LENGTH} characters, such as ALERTS{{alertstate="firing", job="edgecore"}}'
+    ),
+)
+_CHANNEL = msgspec.structs.replace(
+    matching(limits.CHANNEL, 100, "not a name", or_empty=True),
+    explain=lambda _: "this is not a name; write one like k3s/v1.33. Only rollout.channels has URLs",
+)
+"""Its error does not quote the value, because that may be a URL with a password."""
+
+
+def _name(example: str) -> Limit:
+    """Return the limit on the name of a stage or a check."""
+    advice = f"lower-case letters, digits and hyphens, such as {example}"
+    limit = matching(limits.TARGET, _MAX_NAME_LENGTH, f"not a valid name; write at most {_MAX_NAME_LENGTH} {advice}")
+    rule = {"rule": f"self.matches(r'^({limits.TARGET})$')", "message": f"not a valid name; write {advice}"}
+    return msgspec.structs.replace(limit, schema={**limit.schema, CEL_RULES: [rule]})
+
 
 class Check(Struct, frozen=True, kw_only=True, rename="camel"):
     """A Prometheus query that must return nothing."""
 
-    name: str
+    name: Annotated[str, _name("errors")]
     """The name of the check, such as errors."""
-    query: str
+    query: Annotated[str, _QUERY]
     """A PromQL instant query that returns a series only if something is wrong, as an alerting rule does."""
 
 
 class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A part of the nodes that is upgraded and observed before the next part starts."""
 
-    name: str
+    name: Annotated[str, _name("canary")]
     """The name of the stage, such as canary: at most 40 lower-case letters, digits and hyphens."""
     selector: LabelSelector | None = None
     """Limits the stage to the rollout's nodes with these labels. Earlier stages without a selector leave them out."""
-    size: int | str | None = None
+    size: Annotated[int | str | None, Limit({"maxLength": limits.MAX_TOLERANCE_LENGTH})] = None
     """A number of nodes for this stage, or a percentage such as 5% of the rollout's nodes for this stage and the
     earlier ones together. Each stage but the last needs a size, a selector or both. The last takes the rest."""
-    soak_seconds: int = 0
+    soak_seconds: Seconds = 0
     """Seconds for which the stage's upgraded nodes must stay Ready, and their target healthy, after its last job has
     ended. Time in which a host is away does not count. Default 0."""
-    checks: tuple[Check, ...] | None = None
+    checks: Annotated[tuple[Check, ...] | None, max_items(10, "{count} checks; a stage has at most {most}")] = None
     """Queries that run from the end of the stage's last job until the stage passes. A series fails the stage,
     unless the query returned it before the revision's first upgrade. The stage then waits."""
-    approval: str = AUTOMATIC
+    approval: Annotated[str, one_of(AUTOMATIC, MANUAL)] = AUTOMATIC
     """Automatic, or Manual to wait for `beehive rollout approve` after the soak. Default Automatic."""
 
 
@@ -165,11 +193,11 @@ _ONE_STAGE = (Stage(name="all"),)
 class Follow(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """Where a rollout learns of later releases. It has either a channel or tags."""
 
-    channel: str = ""
+    channel: Annotated[str, _CHANNEL] = ""
     """The name of a channel in the cloud's setting rollout.channels, such as k3s/v1.33."""
-    tags: str = ""
+    tags: Annotated[str, max_length(MAX_RANGE_LENGTH)] = ""
     """A range of versions such as ">=2.1.0 <3.0.0" or "^2.1". The highest one among the image's tags is offered."""
-    min_age_seconds: int = 0
+    min_age_seconds: Seconds = 0
     """Seconds for which a release must have been offered before it begins. Default 0."""
 
 
@@ -182,19 +210,21 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     template: NodeUpgradeJobSpec
     """The spec of the jobs, without nodes. concurrency and failureTolerate apply to each stage as a whole. A change
     of target, version, image or digests starts a new revision from the first stage. Other changes apply at once."""
-    stages: tuple[Stage, ...] | None = None
+    stages: Annotated[tuple[Stage, ...] | None, max_items(20, "{count} stages; a rollout has at most {most}")] = None
     """The stages, in order. By default there is one, named all."""
-    on_failure: str = HALT
+    on_failure: Annotated[
+        str, one_of(*ON_FAILURE, complaint="not a valid value; write {}, which keeps the hosts' data")
+    ] = HALT
     """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this rollout
     upgraded to their local backups, last first. RollBackKeepingData does so without restoring their data. Default
     Halt."""
     suspend: bool = False
     """While true, no further node is started, and nodes in progress finish. Default false."""
-    history_limit: int = 10
+    history_limit: HistoryLimit = 10
     """How many finished jobs are kept in addition to those that the current revision still needs. Default 10."""
     follow: Follow | None = None
     """Starts a new revision for each later release. template.version is then the first and lowest version."""
-    via: tuple[str, ...] | None = None
+    via: Annotated[tuple[str, ...] | None, max_items(50, "{count} versions; a rollout has at most {most}")] = None
     """Versions that no node may skip. Each is a revision of its own, and late nodes catch up through them."""
 
     def all_stages(self) -> tuple[Stage, ...]:
@@ -474,7 +504,7 @@ class RolloutWarning(Struct, frozen=True, kw_only=True, rename="camel", omit_def
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The progress of a rollout. What it has done to each node is recorded with that node."""
 
-    observed_generation: int = -1
+    observed_generation: Annotated[int, Limit({"format": "int64"})] = -1
     """The generation of the spec that the controller last acted on, or -1 before it has seen the rollout."""
     revision: int = 0
     """The number of the current revision. It starts at 1 and increases with each new release."""
@@ -518,9 +548,9 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """The nodes at the version and the total, such as 7/10."""
     failure: Failure | None = None
     """Why the revision stopped. A retry or a new revision removes it."""
-    stages: tuple[StageStatus, ...] | None = None
+    stages: Annotated[tuple[StageStatus, ...] | None, ATOMIC] = None
     """A row for each stage."""
-    conditions: tuple[Condition, ...] | None = None
+    conditions: Conditions | None = None
     """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable.
     NeedsAttention appears once it has needed a person."""
     uid: str = ""

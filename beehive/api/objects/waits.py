@@ -5,12 +5,14 @@ A rollout and a policy pass on the waits of their job unchanged. `status.waiting
 
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
-from typing import Protocol
+from typing import Annotated, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.earlier.waits import read_awaited_job
+from beehive.api.values.field_limits import max_items
+from beehive.api.values.field_types import RareCount
 from beehive.text import one_line
 
 _MAX_NAMED = 3
@@ -71,9 +73,9 @@ class WaitStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """A CamelCase reason, such as Offline, GateClosed or WindowClosed."""
     message: str
     """The reason in words."""
-    nodes: tuple[str, ...] = ()
+    nodes: Annotated[tuple[str, ...], max_items(64)] = ()
     """The first three nodes that it is about."""
-    more_nodes: int = 0
+    more_nodes: RareCount = 0
     """The number of its further nodes."""
     job: str = ""
     """The name of another job that must go first."""

@@ -1,6 +1,5 @@
 """What is wrong with one field of an object, as data."""
 
-import re
 from typing import Self
 
 
@@ -28,7 +27,7 @@ class FieldError(str):
 
     def is_below(self, path: str) -> bool:
         """Return whether it is about this field or a part of it."""
-        return re.match(rf"{re.escape(path)}($|[.\[])", self.path) is not None
+        return self.path == path or self.path.startswith((f"{path}.", f"{path}["))
 
     def moved(self, old: str, new: str) -> "FieldError":
         """Return the error for an object that has the field `old` at the path `new`."""

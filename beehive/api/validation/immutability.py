@@ -8,8 +8,8 @@ from msgspec import Struct
 from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.validation.field_errors import FieldError
-from beehive.api.validation.job_rules import field_errors, range_problem, ttl_problems
-from beehive.api.values import limits
+from beehive.api.validation.fields import errors_of_field
+from beehive.api.validation.job_rules import field_errors
 
 MUTABLE = frozenset({"suspend", "abort", "retry", "ttl_seconds_after_finished"})
 """The spec fields that may change after creation."""
@@ -39,9 +39,9 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
         yield f"spec.retry: it can only increase; it is {old.retry}"
     elif new.abort and new.retry != old.retry:
         yield "spec.retry: an aborted job cannot be retried; create a new job"
-    elif new.retry > max(old.retry, limits.MAX_RETRIES):
-        yield range_problem("retry", new.retry, 0, limits.MAX_RETRIES)
-    yield from ttl_problems(new)
+    elif new.retry > max(old.retry, 0):
+        yield from errors_of_field(new, "retry")
+    yield from errors_of_field(new, "ttl_seconds_after_finished")
 
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:

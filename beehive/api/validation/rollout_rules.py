@@ -13,26 +13,17 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.noderollout import Follow, NodeRolloutSpec, Stage
 from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validation.field_errors import FieldError
-from beehive.api.validation.job_rules import field_errors, is_text, printable, range_problem, selector_problems
+from beehive.api.validation.fields import Rules, struct_errors
+from beehive.api.validation.job_rules import RULES, field_errors
 from beehive.api.validation.warnings import spec_warnings
 from beehive.api.values import limits
 from beehive.api.values.tag_range import explain_difference, read_range
+from beehive.api.values.text_rules import is_text, printable, quoted
 from beehive.api.values.version import is_version_for
 
 MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
 """The longest name of a rollout, which is a label of its jobs."""
-MAX_STAGES = 20
-MAX_STAGE_NAME_LENGTH = 40
-MAX_CHECKS = 10
-MAX_QUERY_LENGTH = 4096
-MAX_HISTORY = 1000
-MAX_VIA = 50
-MAX_CHANNEL_LENGTH = 100
-CHANNEL_NAME = r"[A-Za-z0-9][-A-Za-z0-9._]*(/[A-Za-z0-9][-A-Za-z0-9._]*)?"
-STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
-ON_FAILURE = (api.HALT, api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA)
-APPROVALS = (api.AUTOMATIC, api.MANUAL)
 EMPTY_SELECTOR = (
     "an empty selector would give a stage before the last every node; add a label with a value, or a size such as 3"
 )
@@ -73,12 +64,7 @@ def stored_problems(name: str, spec: NodeRolloutSpec) -> list[FieldError]:
 
     These are all errors except those of `unlimited_stages`, which earlier releases accepted.
     """
-    errors = [
-        *selector_problems(spec.selector, "spec.selector"),
-        *_template(spec.template),
-        *_stages(spec.stages or ()),
-    ]
-    errors += _releases(spec)
+    errors = [*_template(spec.template), *struct_errors(spec, "spec", _RULES, skip=("template",))]
     if len(name) > MAX_NAME_LENGTH:
         errors.append(
             FieldError(
@@ -89,11 +75,6 @@ def stored_problems(name: str, spec: NodeRolloutSpec) -> list[FieldError]:
         )
     elif name and not is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
         errors.append(FieldError("metadata.name", f'"{printable(name)}" is not a valid name; write one like north'))
-    if spec.on_failure not in ON_FAILURE:
-        advice = "write Halt or RollBack, or RollBackKeepingData to keep the hosts' data"
-        errors.append(FieldError("spec.onFailure", f'"{printable(spec.on_failure)}" is not a valid value; {advice}'))
-    if not 0 <= spec.history_limit <= MAX_HISTORY:
-        errors.append(range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
     return errors
 
 
@@ -131,20 +112,15 @@ def _template(template: NodeUpgradeJobSpec) -> Iterator[FieldError]:
         yield _in_template(problem, template)
 
 
-def _releases(spec: NodeRolloutSpec) -> Iterator[FieldError]:
-    """Yield the errors in `spec.follow` and `spec.via`."""
+def _spec(spec: NodeRolloutSpec, path: str) -> Iterator[FieldError]:
+    yield from _stages(spec.stages or (), f"{path}.stages")
     template = spec.template
-    if spec.follow:
-        yield from _follow(spec.follow)
-    if len(spec.via or ()) > MAX_VIA:
-        yield FieldError("spec.via", f"{len(spec.via or ())} versions; a rollout has at most {MAX_VIA}")
-        return
     for index, version in enumerate(spec.via or ()):
         if not is_version_for(version, template.target):
-            yield FieldError(f"spec.via[{index}]", f'"{printable(version)}" {_ADVICE["version"]}')
+            yield FieldError(f"{path}.via[{index}]", f'"{printable(version)}" {_ADVICE["version"]}')
     if not spec.follow and not spec.via:
         return
-    field = "spec.follow" if spec.follow else "spec.via"
+    field = f"{path}.follow" if spec.follow else f"{path}.via"
     if template.image_digest_gatter and template.image_digest_gatter.by_architecture():
         yield FieldError(
             field, "the template pins the digests of one release; remove them, or look them up with registryAPI"
@@ -153,19 +129,11 @@ def _releases(spec: NodeRolloutSpec) -> Iterator[FieldError]:
         yield FieldError(field, "it only moves forward; remove it, or remove spec.template.allowDowngrade")
 
 
-def _follow(follow: Follow) -> Iterator[FieldError]:
+def _follow(follow: Follow, path: str) -> Iterator[FieldError]:
     if bool(follow.channel) == bool(follow.tags):
-        yield FieldError("spec.follow", 'give either a channel such as k3s/v1.33, or tags such as ">=2.1.0 <3.0.0"')
-    elif follow.channel and not is_text(follow.channel, CHANNEL_NAME, MAX_CHANNEL_LENGTH):
-        yield FieldError(
-            "spec.follow.channel", "this is not a name; write one like k3s/v1.33. Only rollout.channels has URLs"
-        )
+        yield FieldError(path, 'give either a channel such as k3s/v1.33, or tags such as ">=2.1.0 <3.0.0"')
     elif follow.tags and read_range(follow.tags) is None:
-        yield FieldError(
-            "spec.follow.tags", f'"{printable(follow.tags)}" is not a range; write one like ">=2.1.0 <3.0.0"'
-        )
-    if not 0 <= follow.min_age_seconds <= limits.MAX_SECONDS:
-        yield range_problem("follow.minAgeSeconds", follow.min_age_seconds, 0, limits.MAX_SECONDS)
+        yield FieldError(f"{path}.tags", f'{quoted(follow.tags)} is not a range; write one like ">=2.1.0 <3.0.0"')
 
 
 def _in_template(error: FieldError, template: NodeUpgradeJobSpec) -> FieldError:
@@ -176,43 +144,24 @@ def _in_template(error: FieldError, template: NodeUpgradeJobSpec) -> FieldError:
     return error.moved("spec", "spec.template")
 
 
-def _stages(stages: Sequence[Stage]) -> Iterator[FieldError]:
-    """Yield the errors of each stage.
+def _stages(stages: Sequence[Stage], path: str) -> Iterator[FieldError]:
+    """Yield the errors that depend on a stage's place among the others.
 
     A percentage includes the earlier stages, so each must be higher than the highest one before it.
     """
-    if len(stages) > MAX_STAGES:
-        yield FieldError("spec.stages", f"{len(stages)} stages; a rollout has at most {MAX_STAGES}")
-        return
     highest_percentage = Decimal(0)
+    earlier_names = set()
     for index, stage in enumerate(stages):
-        field = f"stages[{index}]"
-        yield from _name(f"spec.{field}.name", stage.name, "canary")
-        if stage.name in RESERVED_STAGES:
-            yield FieldError(
-                f"spec.{field}.name", f'"{stage.name}" is reserved for jobs outside the stages; write one like rest'
-            )
-        if any(earlier.name == stage.name for earlier in stages[:index]):
-            yield FieldError(
-                f"spec.{field}.name", f'an earlier stage is also named "{printable(stage.name)}"; write one like wave-2'
-            )
+        field = f"{path}[{index}]"
+        if stage.name in earlier_names:
+            detail = f"an earlier stage is also named {quoted(stage.name)}; write one like wave-2"
+            yield FieldError(f"{field}.name", detail)
+        earlier_names.add(stage.name)
         if index == len(stages) - 1:
-            yield from _last(f"spec.{field}", stage)
+            yield from _last(field, stage)
         else:
-            yield from _scope(f"spec.{field}", stage, highest_percentage)
-        yield from _gates(field, stage)
+            yield from _scope(field, stage, highest_percentage)
         highest_percentage = max(highest_percentage, percentage(stage.size) or highest_percentage)
-
-
-def _name(field: str, name: str, example: str) -> Iterator[FieldError]:
-    if not is_text(name, STAGE_NAME, MAX_STAGE_NAME_LENGTH):
-        yield (
-            FieldError(
-                field,
-                f'"{printable(name)}" is not a valid name; write at most {MAX_STAGE_NAME_LENGTH} '
-                f"lower-case letters, digits and hyphens, such as {example}",
-            )
-        )
 
 
 def _last(field: str, stage: Stage) -> Iterator[FieldError]:
@@ -226,14 +175,12 @@ def _last(field: str, stage: Stage) -> Iterator[FieldError]:
 
 
 def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[FieldError]:
-    """Yield the errors in the selector and the size of a stage before the last.
+    """Yield the errors in the size of a stage before the last.
 
     `reached` is the highest percentage among the earlier stages.
     """
     size = stage.size
     share = percentage(stage.size)
-    if stage.selector is not None:
-        yield from selector_problems(stage.selector, f"{field}.selector")
     if size is None:
         if stage.selector is None:
             yield FieldError(
@@ -256,30 +203,12 @@ def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[FieldError]:
         )
 
 
-def _gates(field: str, stage: Stage) -> Iterator[FieldError]:
-    """Yield the errors in what a stage must pass: its soak, its approval and its checks."""
-    if not 0 <= stage.soak_seconds <= limits.MAX_SECONDS:
-        yield range_problem(f"{field}.soakSeconds", stage.soak_seconds, 0, limits.MAX_SECONDS)
-    if stage.approval not in APPROVALS:
-        yield FieldError(
-            f"spec.{field}.approval", f'"{printable(stage.approval)}" is not a valid value; write Automatic or Manual'
-        )
-    checks = stage.checks or ()
-    if len(checks) > MAX_CHECKS:
-        yield FieldError(f"spec.{field}.checks", f"{len(checks)} checks; a stage has at most {MAX_CHECKS}")
-        return
-    for index, check in enumerate(checks):
-        yield from _name(f"spec.{field}.checks[{index}].name", check.name, "errors")
-        if not check.query.strip() or len(check.query) > MAX_QUERY_LENGTH:
-            yield (
-                FieldError(
-                    f"spec.{field}.checks[{index}].query",
-                    f"write PromQL of at most {MAX_QUERY_LENGTH} characters, "
-                    'such as ALERTS{alertstate="firing", job="edgecore"}',
-                )
-            )
-    for name, count in Counter(check.name for check in checks).items():
+def _stage(stage: Stage, path: str) -> Iterator[FieldError]:
+    if stage.name in RESERVED_STAGES:
+        yield FieldError(f"{path}.name", f'"{stage.name}" is reserved for jobs outside the stages; write one like rest')
+    for name, count in Counter(check.name for check in stage.checks or ()).items():
         if count > 1:
-            yield FieldError(
-                f"spec.{field}.checks", f'{count} checks are named "{printable(name)}"; give each its own name'
-            )
+            yield FieldError(f"{path}.checks", f"{count} checks are named {quoted(name)}; give each its own name")
+
+
+_RULES: Rules = {**RULES, NodeRolloutSpec: _spec, Follow: _follow, Stage: _stage}

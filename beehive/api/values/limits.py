@@ -1,17 +1,15 @@
-"""The limits and patterns for a NodeUpgradeJob's fields, shared by the CRD schema and `validate`.
+"""The patterns of fields, and the limits that several fields or other code need. Any other stands beside its field.
 
 The patterns have no anchors, and mean the same in Python's `re` and Go's RE2 (no `\\d`, no look-around).
 """
 
+MAX_INT32 = 2**31 - 1
 MAX_NODES = 5000
-MAX_SECONDS = 2**31 - 1
-"""The largest int32. The API server does not enforce that range by itself."""
-MAX_CONCURRENCY = 2**31 - 1
-MAX_RETRIES = 2**31 - 2
+MAX_SECONDS = MAX_INT32
+MAX_CONCURRENCY = MAX_INT32
+MAX_RETRIES = MAX_INT32 - 1
 """The number of an attempt is `retry` + 1, and must fit into an int32 too."""
-MAX_CHECK_ITEMS = 16
 MAX_SELECTOR_TERMS = 64
-MAX_SELECTOR_VALUES = 256
 MAX_ARCHITECTURES = 16
 MAX_VERSION_LENGTH = 63
 """The longest version string. A version becomes an image tag and a directory name."""
@@ -22,27 +20,17 @@ MAX_JOB_NAME_LENGTH = 200
 MAX_LABEL_LENGTH = 63
 MAX_LABEL_KEY_LENGTH = MAX_NAME_LENGTH + 1 + MAX_LABEL_LENGTH
 MAX_TOLERANCE_LENGTH = 16
-MAX_DIGEST_LENGTH = 71
 MAX_TOKEN_LENGTH = 8192
 MAX_LOGS = 32
 """The number of failed nodes per job whose log is kept."""
 MAX_LOG_LINES = 20
 MAX_LOG_LINE_LENGTH = 240
 """With `MAX_LOG_LINES`, this limits the size of each log."""
-MAX_WAIT_CONDITIONS = 16
-MAX_EXPRESSION_LENGTH = 1024
-MAX_WAIT_QUERY_LENGTH = 2048
 API_VERSION = r"([a-z0-9][-a-z0-9.]*/)?v[0-9][a-z0-9]*"
 KIND = r"[A-Za-z][A-Za-z0-9]*"
-MAX_WINDOWS = 16
 MAX_WINDOW_EXCEPTIONS = 128
-MAX_GROUP_KEYS = 8
-MAX_IMAGES = 64
 MAX_PULL_SECRETS = 16
-MAX_PULL_RETRIES = 100
 MAX_UPDATE_FIELDS = 64
-MAX_FIELD_PATH_LENGTH = 512
-MAX_FIELD_VALUE_LENGTH = 8192
 
 _SUFFIX = r"(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?"
 VERSION = rf"v?[0-9]+\.[0-9]+\.[0-9]+{_SUFFIX}"
@@ -73,7 +61,9 @@ REGISTRY_HOST = r"([A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:]+\])(:[
 RATIO = r"(0?\.[0-9]{1,9}|0|1|1\.0{1,9})"
 PERCENT = r"([0-9]{1,2}(\.[0-9]{1,9})?|100(\.0{1,9})?)%"
 TOLERANCE = rf"({RATIO}|{PERCENT})"
+NOT_A_TOLERANCE = "neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%"
 TARGET = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+CHANNEL = r"[A-Za-z0-9][-A-Za-z0-9._]*(/[A-Za-z0-9][-A-Za-z0-9._]*)?"
 CLOCK = r"([01][0-9]|2[0-3]):[0-5][0-9]"
 END_CLOCK = rf"{CLOCK}|24:00"
 SHORT_CLOCK = r"[0-9]:[0-5][0-9]"
@@ -83,8 +73,5 @@ DAY_RANGE = rf"(?i:({_DAY})( ?- ?({_DAY}))?)"
 DATE = r"[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])"
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
-CHECK_ITEMS = ("cpu", "mem", "disk")
 ON_OFFLINE = ("Skip", "Wait", "Fail")
 VERIFY_MODES = ("Auto", "Required", "None")
-OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
-MAX_TTL_SECONDS = 2**31 - 1

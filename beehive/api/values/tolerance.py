@@ -4,7 +4,7 @@ import re
 from decimal import Decimal
 from typing import NamedTuple
 
-from beehive.api.values.limits import MAX_TOLERANCE_LENGTH, PERCENT, RATIO
+from beehive.api.values.limits import MAX_TOLERANCE_LENGTH, NOT_A_TOLERANCE, PERCENT, RATIO
 
 DEFAULT_TOLERANCE = "0.1"
 
@@ -35,7 +35,7 @@ def tolerance(text: str) -> Tolerance:
             return Tolerance(*Decimal(text).as_integer_ratio())
         if _PERCENT.fullmatch(text):
             return Tolerance(*(Decimal(text[:-1]) / 100).as_integer_ratio())
-    raise ValueError("it is neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%")
+    raise ValueError(f"it is {NOT_A_TOLERANCE}")
 
 
 class Usage(NamedTuple):

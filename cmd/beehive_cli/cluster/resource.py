@@ -10,8 +10,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.objects.meta import ObjectMeta
-from beehive.api.validation.job_rules import is_text, printable
 from beehive.api.values import limits
+from beehive.api.values.text_rules import is_text, printable
 from beehive.backoff import doubling
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.clients.kube.client import MERGE_PATCH, Client

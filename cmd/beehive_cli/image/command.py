@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
-from beehive.api.validation.job_rules import is_text
 from beehive.api.values import limits
 from beehive.api.values.target_names import name_advice
+from beehive.api.values.text_rules import is_text
 from beehive.api.values.version import canonical, is_version_for
 from beehive.errors import RejectedError
 from beehive_cli.display.formatting import columns, serialized, table

@@ -13,7 +13,7 @@ from msgspec import Struct
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind, decode_job, find_kind
 from beehive.api.objects.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.validation.job_rules import printable
+from beehive.api.values.text_rules import printable
 from beehive.errors import RejectedError
 from beehive_cli.cluster.resource import Kind, Patch, Resource, list_items
 from beehive_cli.job.errors import error_for

@@ -25,10 +25,12 @@ from beehive.api.objects.noderollout import NodeRolloutSpec
 from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.v1alpha1 import objects as v1alpha1
 from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
-from beehive.api.validation.job_rules import is_text, kubeedge_problems, printable
+from beehive.api.validation import policy_rules
+from beehive.api.validation.job_rules import kubeedge_problems
 from beehive.api.validation.rollout_rules import rollout_warnings
 from beehive.api.validation.warnings import spec_warnings
 from beehive.api.values import limits, window_spelling
+from beehive.api.values.text_rules import is_text, printable
 from beehive.errors import RejectedError
 from modules.admission import validation
 from modules.rules.node_warnings import selector_warnings
@@ -204,8 +206,8 @@ def _validate_owner(node: Node) -> tuple[list[Problem], list[Problem]]:
         warnings = [] if errors else rollout_warnings(rollout)
     else:
         policy = msgspec.convert(fields, RebootPolicySpec)
-        errors = noderebootpolicy.manifest_problems(name, policy) or validation.policy_problems(policy)
-        warnings = [] if errors else noderebootpolicy.policy_warnings(policy)
+        errors = policy_rules.manifest_problems(name, policy) or validation.policy_problems(policy)
+        warnings = [] if errors else policy_rules.policy_warnings(policy)
     problems = sorted(Problem(_line_of(node, error.path), error.path, error.detail) for error in errors)
     return problems, [Problem(_line(node), "", f"warning: {text}") for text in warnings]
 

@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from beehive.api.validation.job_rules import is_text, printable
 from beehive.api.values import limits
+from beehive.api.values.text_rules import is_text, printable
 from beehive.documents import NOT_UTF8, DocumentError, is_garbled
 
 _HEADING = re.compile(r"names?|(node|host)(s|[ _-]?names?)?", re.IGNORECASE)

@@ -13,8 +13,8 @@ from beehive.api.objects.kind_specs import ConfigUpdate, work_of
 from beehive.api.objects.kinds import kind_of, reference
 from beehive.api.objects.noderollout import owner_of
 from beehive.api.objects.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.validation.job_rules import printable
 from beehive.api.values.limits import MAX_JOB_NAME_LENGTH
+from beehive.api.values.text_rules import printable
 from beehive.api.values.version import is_version_for, same
 from beehive.errors import RejectedError
 from beehive.text import some

@@ -15,8 +15,8 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.objects.rollout_reasons import RolloutReason
-from beehive.api.validation.job_rules import printable
 from beehive.api.validation.rollout_rules import stored_problems, unlimited_stages
+from beehive.api.values.text_rules import printable
 from beehive.api.values.version import normalised, same
 from beehive.api.values.version_range import is_later
 from beehive.errors import RejectedError

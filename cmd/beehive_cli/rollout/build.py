@@ -9,10 +9,10 @@ import yaml
 
 from beehive import documents
 from beehive.api.crd.noderollout_crd import rollout_schema
-from beehive.api.crd.openapi import Schema
 from beehive.api.objects.noderollout import API_VERSION, KIND, NodeRollout
-from beehive.api.validation.job_rules import printable
 from beehive.api.values import window_spelling
+from beehive.api.values.field_limits import Schema
+from beehive.api.values.text_rules import printable
 from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive_cli.job import build as job_build

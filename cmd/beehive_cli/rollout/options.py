@@ -6,8 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from beehive.api.objects.noderollout import GROUP, KIND
-from beehive.api.validation.rollout_rules import ON_FAILURE
+from beehive.api.objects.noderollout import GROUP, KIND, ON_FAILURE
 from beehive.errors import BeehiveError
 from beehive_cli.cluster.options import Cluster, Decorator, lines, now, print_warnings, show
 from beehive_cli.display.formatting import columns

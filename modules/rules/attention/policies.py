@@ -10,6 +10,7 @@ from beehive.api.nodes.node import Node, hold_of
 from beehive.api.objects import noderebootpolicy as api
 from beehive.api.objects.noderebootpolicy import NodeRebootPolicy, StuckHost
 from beehive.api.objects.noderollout import STALLED
+from beehive.api.validation import policy_rules
 from beehive.api.values.tolerance import weigh
 from beehive.environment import parse_time
 from beehive.text import listed
@@ -30,7 +31,7 @@ def share_nodes(
         selection = api.job_spec(replace(policy.spec, template={}))
         names = [name for name in selected(selection, nodes) if name not in taken]
         taken.update(names)
-        yield policy, [] if api.policy_problems(policy.spec) else names
+        yield policy, [] if policy_rules.policy_problems(policy.spec) else names
 
 
 def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now: float) -> Iterator[Problem]:
@@ -56,7 +57,7 @@ def judge(policy: NodeRebootPolicy, names: Sequence[str], objects: Objects, now:
 def _find_unproved(policy: NodeRebootPolicy, size: int, now: float) -> Problem | None:
     """Report rebooted hosts whose interruptions hold up the others, also while those others are switched off."""
     status = policy.status
-    if status.pending <= status.stuck or api.policy_problems(policy.spec):
+    if status.pending <= status.stuck or policy_rules.policy_problems(policy.spec):
         return None
     spec = api.job_spec(policy.spec)
     pause = spec.pause_seconds or 0
@@ -77,7 +78,7 @@ def _find_unproved(policy: NodeRebootPolicy, size: int, now: float) -> Problem |
 
 def _find_standstill(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:
     status = policy.status
-    if status.phase == api.IDLE or api.policy_problems(policy.spec):
+    if status.phase == api.IDLE or policy_rules.policy_problems(policy.spec):
         return None
     open_jobs = jobs.open_jobs_of(policy, objects)
     advanced_at = parse_time(status.progress_time) or max(map(changed_at, open_jobs), default=changed_at(policy))
@@ -106,7 +107,7 @@ def _find_stuck(policy: NodeRebootPolicy, now: float) -> Problem | None:
 
 def _find_missed(policy: NodeRebootPolicy, objects: Objects, now: float) -> Problem | None:
     times = policy.status.awaiting_window
-    if not times or api.policy_problems(policy.spec):
+    if not times or policy_rules.policy_problems(policy.spec):
         return None
     return missed_windows.judge(policy, Topic.HOSTS_STUCK, times, objects.nodes, api.job_spec(policy.spec), now)
 

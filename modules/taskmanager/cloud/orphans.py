@@ -3,8 +3,8 @@
 import logging
 
 from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL
-from beehive.api.validation.job_rules import is_text
 from beehive.api.values import limits
+from beehive.api.values.text_rules import is_text
 from beehive.api.values.version import agent_version, is_any_version, is_newer
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes

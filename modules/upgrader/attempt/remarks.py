@@ -3,8 +3,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.objects.remarks.codes import Remark, RemarkCode, combined
-from beehive.api.objects.remarks.fitting import MAX_ITEMS
+from beehive.api.objects.remarks.codes import MAX_ITEMS, Remark, RemarkCode, combined
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.host.layout import Layout

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 from beehive.api.crd.kind_crd import kind_schema
 from beehive.api.crd.noderebootpolicy_crd import policy_crd
 from beehive.api.crd.noderollout_crd import rollout_schema
-from beehive.api.crd.openapi import Schema
 from beehive.api.crd.upgrade_job_crd import schema, schema_v1alpha1
 from beehive.api.objects.kinds import OPTIONAL_KINDS, own_fields
 from beehive.api.objects.noderebootpolicy import MANAGED_FIELDS
 from beehive.api.objects.noderollout import NOT_IN_TEMPLATE
+from beehive.api.values.field_limits import Schema
 
 _INTRODUCTION = """\
 # NodeUpgradeJob reference

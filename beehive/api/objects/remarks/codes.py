@@ -2,11 +2,16 @@
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import Self
+from typing import Annotated, Self
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.values.field_limits import max_items
+from beehive.api.values.field_types import RareCount
+
+MAX_ITEMS = 20
+"""The most items of one remark in a report and in a job's status."""
 NAMED_IN_TEXT = 3
 """How many items of a remark a message names."""
 _WARNING = True
@@ -353,9 +358,9 @@ class Remark(Struct, frozen=True, omit_defaults=True):
 
     code: str
     """A CamelCase code, such as EditsReplaced or VolumesEmptied."""
-    items: tuple[str, ...] = ()
+    items: Annotated[tuple[str, ...], max_items(MAX_ITEMS)] = ()
     """The files, Pods, processes or settings that it concerns."""
-    more: int = 0
+    more: RareCount = 0
     """How many further items are left out. keadm's log on the host names them."""
     version: str = ""
     """The version that the remark is about, if it names one."""

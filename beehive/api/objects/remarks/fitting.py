@@ -5,11 +5,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.objects.remarks.codes import Remark
+from beehive.api.objects.remarks.codes import MAX_ITEMS, Remark
 from beehive.text import shortened
 
-MAX_ITEMS = 20
-"""The most items of one remark in a report and in a job's status."""
 MAX_ITEM_LENGTH = 256
 
 

@@ -11,6 +11,7 @@ from beehive.api.objects.kinds import reference
 from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
 from beehive.api.objects.nodeupgradejob import PENDING, NodeUpgradeJob, Window
 from beehive.api.objects.waits import waits_of
+from beehive.api.validation import policy_rules
 from beehive.text import one_line
 from beehive_cli.display.formatting import serialized
 from beehive_cli.display.waits import describe_waits
@@ -56,7 +57,7 @@ def policy_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -
 
 
 def _windows(policy: NodeRebootPolicy, nodes: Sequence[Node], now: float) -> dict[str, object] | None:
-    if api.policy_problems(policy.spec):
+    if policy_rules.policy_problems(policy.spec):
         return None
     job = NodeUpgradeJob(metadata=policy.metadata, spec=api.job_spec(policy.spec))
     return {

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 from beehive.api.earlier.remarks import in_messages
 from beehive.api.objects.kind_specs import ConfigUpdate, Pull, work_of
 from beehive.api.objects.nodeupgradejob import ImageResult, NodeEntry, NodeUpgradeJob
-from beehive.api.objects.remarks.codes import Remark, RemarkCode, combined, known_code
-from beehive.api.objects.remarks.fitting import MAX_ITEM_LENGTH, MAX_ITEMS
+from beehive.api.objects.remarks.codes import MAX_ITEMS, Remark, RemarkCode, combined, known_code
+from beehive.api.objects.remarks.fitting import MAX_ITEM_LENGTH
 from beehive.api.values.limits import MAX_UPDATE_FIELDS
 from beehive.messages.tasks import TaskReport
 from beehive.text import some

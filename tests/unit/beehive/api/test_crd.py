@@ -8,8 +8,8 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from beehive.api.crd.openapi import Converter, docstrings, merged
-from beehive.api.crd.schema_rules import OF_FIELDS, OF_OBJECTS
+from beehive.api.crd.openapi import docstrings, merged, struct_schema
+from beehive.api.crd.schema_rules import OF_OBJECTS
 from beehive.api.crd.upgrade_job_crd import crd, crd_yaml, schema
 from beehive.api.objects.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.validation.job_rules import problems
@@ -85,8 +85,8 @@ def test_rules_use_only_keys_that_kubernetes_1_27_knows():
 
 
 def test_rules_name_only_existing_fields() -> None:
-    for kind, rules in OF_FIELDS.items():
-        assert set(rules) <= {one.encode_name for one in msgspec.structs.fields(kind)}, kind
+    for kind, rules in OF_OBJECTS.items():
+        assert set(rules.get("properties", ())) <= {one.encode_name for one in msgspec.structs.fields(kind)}, kind
 
 
 def test_strings_are_bounded_and_patterns_suit_re2() -> None:
@@ -126,7 +126,7 @@ def test_merge_is_recursive_and_prefers_the_second() -> None:
 
 
 def test_status_schema_has_every_struct_field() -> None:
-    made = Converter(OF_FIELDS, OF_OBJECTS).struct(JobStatus)
+    made = struct_schema(JobStatus, OF_OBJECTS)
     assert set(made["properties"]) == {one.encode_name for one in msgspec.structs.fields(JobStatus)}
 
 

@@ -83,7 +83,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD.replace("{name: north}", "{}") + SPEC, [(3, "metadata.name", "it is missing")]),
     (HEAD.replace("alpha2", "alpha1") + SPEC + "  onOffline: Wait\n", [(7, "spec.onOffline", "no such field")]),
     (HEAD.replace("alpha2", "alpha1") + SPEC + "  imageDigestGatter: {value: x}\n",
-     [(7, "spec.imageDigestGatter", f'"x" for {one} is not a digest; write sha256: and 64 digits of 0-9 and a-f')
+     [(7, f"spec.imageDigestGatter.{one}", '"x" is not a digest; write sha256: and 64 digits of 0-9 and a-f')
       for one in ("amd64", "arm64")]),
     ("", [(0, "", "it contains no job or rollout")]),
     ("---\n---\n", [(0, "", "it contains no job or rollout")]),

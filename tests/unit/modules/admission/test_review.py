@@ -160,7 +160,7 @@ def test_all_errors_are_reported_together() -> None:
     message = denial_message(request(new=job(version="latest", concurrency=0, failureTolerate="10")))
     assert message == (
         "invalid version latest; spec.concurrency: 0 is out of range; give 1 to 2147483647; "
-        'spec.failureTolerate: "10": it is neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%'
+        'spec.failureTolerate: "10" is neither a ratio from 0 to 1 nor a percentage; write one like 0.1 or 10%'
     )
 
 

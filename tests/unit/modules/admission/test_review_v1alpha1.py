@@ -43,8 +43,8 @@ def test_abort_cannot_be_undone_through_v1alpha1() -> None:
          "operations.kubeedge.io/only-in-v1alpha2 was modified and is invalid: Object contains unknown field `more`; "
          "restore its previous value"),
         ("CREATE", job(imageDigestGatter={"value": "x"}), None,
-         'spec.imageDigestGatter: "x" for amd64 is not a digest; write sha256: and 64 digits of 0-9 and a-f; '
-         'spec.imageDigestGatter: "x" for arm64 is not a digest; write sha256: and 64 digits of 0-9 and a-f'),
+         'spec.imageDigestGatter.amd64: "x" is not a digest; write sha256: and 64 digits of 0-9 and a-f; '
+         'spec.imageDigestGatter.arm64: "x" is not a digest; write sha256: and 64 digits of 0-9 and a-f'),
     ],
 )  # fmt: skip
 def test_v1alpha1_cannot_bypass_validation(operation: str, new: Any, old: Any, message: str) -> None:

@@ -2,10 +2,11 @@
 
 import copy
 
-from beehive.api.objects.noderebootpolicy import RebootPolicySpec, policy_problems
+from beehive.api.objects.noderebootpolicy import RebootPolicySpec
 from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, ObjectSelection, WaitCondition
 from beehive.api.validation.field_errors import FieldError
 from beehive.api.validation.job_rules import field_errors
+from beehive.api.validation.policy_rules import policy_problems
 
 
 def test_only_whole_names_move():
@@ -23,6 +24,6 @@ def test_value_that_looks_like_a_path_is_quoted_unchanged():
     (in_job,) = field_errors(NodeUpgradeJobSpec(version="v1.23.1", node_names=("a",), wait_for=waits))
     (in_policy,) = policy_problems(RebootPolicySpec(selector=selector, template={}))
 
-    assert in_job.path == "spec.waitFor[0].objects.labelSelector.matchLabels"
-    assert in_policy.path == "spec.selector.matchLabels"
+    assert in_job.path == "spec.waitFor[0].objects.labelSelector.matchLabels.site"
+    assert in_policy.path == "spec.selector.matchLabels.site"
     assert in_job.detail == in_policy.detail == '"spec.labelSelector: x" is not a valid label value'

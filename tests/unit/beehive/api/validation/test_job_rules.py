@@ -73,39 +73,50 @@ BAD: list[tuple[dict[str, Any], str]] = [
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a b": "c"}}},
      'spec.labelSelector.matchLabels: "a b" is not a valid label key'),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a": "-"}}},
-     'spec.labelSelector.matchLabels: "-" is not a valid label value'),
+     'spec.labelSelector.matchLabels.a: "-" is not a valid label value'),
     ({"nodeNames": None, "labelSelector": {"matchLabels": {"a" * 64: "b"}}},
      f'spec.labelSelector.matchLabels: "{"a" * 64}" is not a valid label key'),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "Equals"}]}},
-     'spec.labelSelector.matchExpressions: "Equals" is not an operator; the operators '
-     'are In, NotIn, Exists and DoesNotExist'),
+     'spec.labelSelector.matchExpressions[0].operator: "Equals" is not an operator; '
+     'write In, NotIn, Exists or DoesNotExist'),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "In"}]}},
-     "spec.labelSelector.matchExpressions: In needs values"),
+     "spec.labelSelector.matchExpressions[0].operator: In needs values"),
     ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "Exists", "values": ["b"]}]}},
-     "spec.labelSelector.matchExpressions: Exists takes no values"),
+     "spec.labelSelector.matchExpressions[0].operator: Exists takes no values"),
     *(
         ({"imageDigestGatter": {"amd64": digest}},
-         f'spec.imageDigestGatter: "{digest}" for amd64 is not a digest; write sha256: and 64 digits of 0-9 and a-f')
+         f'spec.imageDigestGatter.amd64: "{digest}" is not a digest; write sha256: and 64 digits of 0-9 and a-f')
         for digest in (A[:-1], A.upper(), "sha256:" + "A" * 64, "sha512:" + "a" * 64, "a" * 64)
     ),
     ({"imageDigestGatter": {"digests": {"../x": A}}},
      'spec.imageDigestGatter.digests: "../x" is not a valid architecture name'),
     ({"imageDigestGatter": {"registryAPI": {"host": "http://r.io", "token": "t"}}},
-     'spec.imageDigestGatter.registryAPI.host: "http://r.io" is not a host; write registry.io:5000'),
+     'spec.imageDigestGatter.registryAPI.host: "http://r.io" is not a host; '
+     'write one like registry.io:5000, without a scheme'),
     ({"imageDigestGatter": {"registryAPI": {"host": "r.io", "token": "t\r\nX: y"}}},
      "spec.imageDigestGatter.registryAPI.token: it is too long or contains control characters"),
     ({"upgradeTool": "../keadm"},
-     'spec.upgradeTool: "../keadm" is not a valid provider name; write one like keadm'),
+     'spec.upgradeTool: "../keadm" is not the name of a provider; write one like keadm'),
     ({"timeoutSeconds": -1}, "spec.timeoutSeconds: -1 is out of range; give 0 to 2147483647"),
     *(({"concurrency": n}, f"spec.concurrency: {n} is out of range; give 1 to 2147483647") for n in (0, -1, 2**31)),
     *(
-        ({"failureTolerate": text}, f'spec.failureTolerate: "{text}": it is neither a ratio from 0 to 1 nor a '
+        ({"failureTolerate": text}, f'spec.failureTolerate: "{text}" is neither a ratio from 0 to 1 nor a '
          "percentage; write one like 0.1 or 10%")
         for text in ("10", "-1%", "101%", "NaN", "Inf", "0.1%x", "1.1", "1e-1", " 0.1", "١", "0x1", "0." + "1" * 20)
     ),
     ({"checkItems": ["gpu"]}, 'spec.checkItems: "gpu" is not a valid item; use cpu, mem or disk'),
     ({"checkItems": ["cpu"] * 17}, "spec.checkItems: at most 16 items, each cpu, mem or disk"),
     ({"onOffline": "skip"}, 'spec.onOffline: "skip" is not a valid value; write Skip, Wait or Fail'),
+    ({"imageDigestGatter": {"digests": {f"a{n}": A for n in range(17)}}},
+     "spec.imageDigestGatter.digests: 17 entries; give at most 16"),
+    ({"nodeNames": None, "labelSelector": {"matchExpressions": [{"key": "a", "operator": "In", "values": [""] * 257}]}},
+     "spec.labelSelector.matchExpressions[0].values: 257 items; give at most 256"),
+    ({"windows": [{"start": "25:00", "end": "04:00"}] * 17},
+     "spec.windows: a job has at most 16 windows; list several days in one window"),
+    ({"windows": [{"days": ["ſun"], "start": "22:00", "end": "04:00"}]},
+     'spec.windows[0].days: "ſun" is not a day or a range of days; write one like Sat or Mon-Fri'),
+    ({"rollback": {"nodeVersions": {"a": "x"}}, "nodeNames": ["a"]},
+     'spec.rollback.nodeVersions.a: "x" is not a version; write one like v1.23.0'),
     ({"retry": -1}, "spec.retry: -1 is out of range; give 0 to 2147483646"),
 ]  # fmt: skip
 
@@ -127,7 +138,17 @@ def test_all_errors_are_reported_with_kubeedge_checks_first() -> None:
 def test_many_invalid_names_give_a_short_error_list() -> None:
     found = problems(spec(nodeNames=[f"_{i}" for i in range(1000)]))
     assert len(found) == 4
-    assert found[-1] == "spec.nodeNames: 997 more are not valid node names"
+    assert found[-1] == "spec.nodeNames: 997 more are not valid"
+
+
+def test_stored_job_that_breaks_limits_is_decoded() -> None:
+    stored = (
+        b"""{"metadata": {}, "spec": {"version": "x", "concurrency": 0}, "status": {"phase": "New", "total": -1}}"""
+    )
+
+    job = msgspec.json.decode(stored, type=NodeUpgradeJob)
+
+    assert (job.spec.version, job.spec.concurrency, job.status.phase, job.status.total) == ("x", 0, "New", -1)
 
 
 def test_spec_without_a_version_fails_to_decode() -> None:

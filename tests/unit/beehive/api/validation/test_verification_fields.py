@@ -29,7 +29,7 @@ def spec(**fields):
         ({"verify": {"node": "None", "pods": True}}, "spec.verify.pods: "),
         ({"rollback": {"job": "North"}}, 'spec.rollback.job: "North"'),
         ({"rollback": {"nodeVersions": {"c": "v1.21.0"}}}, 'spec.rollback.nodeVersions: "c" is not listed'),
-        ({"rollback": {"nodeVersions": {"a": "../v1"}}}, 'spec.rollback.nodeVersions: "../v1" is not a version'),
+        ({"rollback": {"nodeVersions": {"a": "../v1"}}}, 'spec.rollback.nodeVersions.a: "../v1" is not a version'),
         ({"rollback": {}, "imageDigestGatter": {"amd64": "sha256:" + "0" * 64}}, "spec.imageDigestGatter: a rollback"),
     ],
 )

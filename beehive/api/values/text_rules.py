@@ -2,8 +2,6 @@
 
 import re
 
-from beehive.api.validation.field_errors import FieldError
-
 _MAX_PRINTED_LENGTH = 80
 
 
@@ -20,7 +18,3 @@ def printable(text: str) -> str:
 
 def quoted(text: str) -> str:
     return f'"{printable(text)}"'
-
-
-def range_problem(field: str, value: int, least: int, most: int) -> FieldError:
-    return FieldError(f"spec.{field}", f"{value} is out of range; give {least} to {most}")
