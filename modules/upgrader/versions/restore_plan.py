@@ -21,13 +21,13 @@ from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets
+from modules.upgrader.earlier.backups import listing_of
 from modules.upgrader.host import discovery
 from modules.upgrader.host.application.rollback import Edits
 from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.named_paths import NamedPaths
-from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.backups.units import misplaced_unit
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host

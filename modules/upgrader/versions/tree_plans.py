@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from beehive.api.objects.remarks.codes import Remark
 from beehive.api.values.version import same
+from modules.upgrader.earlier.unrecorded_trees import outgoing_record, returning_record
 from modules.upgrader.host.application import records
 from modules.upgrader.host.application.remarks import describe
 from modules.upgrader.host.application.rollback import Edits, SavedTree, TreeRollback
@@ -14,7 +15,6 @@ from modules.upgrader.host.backups import covered
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import Listing, entries_of
-from modules.upgrader.versions.unrecorded_trees import outgoing_record, returning_record
 
 
 class Outgoing(NamedTuple):

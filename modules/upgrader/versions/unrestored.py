@@ -17,9 +17,9 @@ from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records
+from modules.upgrader.earlier.backups import listing_of_files
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import UNRESTORED, Backup, SavedFile, read_manifest
-from modules.upgrader.host.backups.older_backups import listing_of_files
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.pathset.model import Listing

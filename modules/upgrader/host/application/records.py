@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.values.version import is_any_version, same
-from modules.upgrader.host.application import release_list
+from modules.upgrader.earlier import release_list
 from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, UNKNOWN, content_of, stamp_of, status_of
 from modules.upgrader.host.application.trees import MAIN, Tree
 from modules.upgrader.host.files import Files

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.application import release_list
+from modules.upgrader.earlier import release_list
 from modules.upgrader.host.application.contents import status_of
 from modules.upgrader.host.application.permissions import give_all, of_directory
 from modules.upgrader.host.application.survey import Survey

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from beehive.api.objects.remarks.codes import RemarkCode
 from modules.clients.file_digests import digest_of
-from modules.upgrader.host.application import records, release_list
+from modules.upgrader.earlier import release_list
+from modules.upgrader.host.application import records
 from modules.upgrader.host.application.contents import CACHE, DIRECTORY, LINK, UNKNOWN, content_of
 from modules.upgrader.host.application.dependencies import Dependencies
 from modules.upgrader.host.application.environments import is_bookkeeping

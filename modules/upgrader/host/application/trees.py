@@ -8,7 +8,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from modules.clients.file_digests import digest_of
-from modules.upgrader.host.application import contents, release_list
+from modules.upgrader.earlier import release_list
+from modules.upgrader.host.application import contents
 from modules.upgrader.host.application.environments import relocated_launchers
 from modules.upgrader.host.layout import RELEASE, Layout
 from modules.upgrader.host.pathset.database import database_of

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from modules.clients.rancher import flag
 from modules.upgrader import presets
 from modules.upgrader.config import Target
-from modules.upgrader.host.application import release_list
+from modules.upgrader.earlier import release_list
 from modules.upgrader.host.application.trees import WORK
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout

@@ -5,8 +5,8 @@ It omits `false`, 0 and empty values. That process still uses them, but the next
 
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.upgrader.attempt.executor import Attempt
+from modules.upgrader.earlier.backups import copy_of
 from modules.upgrader.host.backups.backup import read_manifest
-from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.configuration import document, edgecore, schema, tree
 from modules.upgrader.kinds.configuration.location import install, read

@@ -21,8 +21,8 @@ from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.attempt.remarks import ON_SETTINGS
+from modules.upgrader.earlier.backups import copy_of
 from modules.upgrader.host.backups.backup import read_manifest
-from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
