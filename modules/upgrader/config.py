@@ -1,6 +1,5 @@
 """The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
-import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
@@ -15,22 +14,11 @@ from beehive.api.values.target_names import name_advice
 from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
 from modules.clients.oci.reference import parse_tagged
+from modules.upgrader.earlier.settings import convert_settings
 
 PRESET_NAMES = limits.PRESET_NAMES
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
-_ADDED_TO_TARGETS = {
-    "targetAdditions": (
-        *("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot"),
-        *("install", "packages", "requireRollbackPackages"),
-    ),
-    "targetAdditions0.4": ("ignorePreflightErrors",),
-    "targetAdditions0.5": ("versionArgs", "companions", "alsoRestart"),
-    "targetAdditions0.6": ("directory", "exclude"),
-    "targetAdditions0.7": ("configFiles",),
-    "targetAdditions0.8": ("podProbe",),
-}
-"""An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
 _CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
 _PACKAGE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]*(?<!-)")
 _MIN_RATE = 1000
@@ -579,29 +567,13 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
 
 def to_json(config: Config) -> bytes:
     """Encode the settings for the request file that keadm reads."""
-    settings = msgspec.to_builtins(config, enc_hook=float)
-    settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
-    # Keys that later releases added to a target move to sections of their own. `from_json` moves them back.
-    for section, keys in _ADDED_TO_TARGETS.items():
-        settings[section] = {}
-        for name, entry in settings["targets"].items():
-            moved = {key: entry[key] for key in keys if key in entry}
-            for key in moved:
-                del entry[key]
-            settings[section][name] = moved
-    return msgspec.json.encode(settings)
+    return msgspec.json.encode(config, enc_hook=float)
 
 
 def from_json(data: bytes) -> Config:
     """Decode the output of `to_json`. Raises msgspec.ValidationError or msgspec.DecodeError."""
     settings = msgspec.json.decode(data, type=dict[str, Any])
-    cloud = settings.get("cloud")
-    if isinstance(cloud, dict) and "patience" in cloud:
-        cloud["timeout"] = cloud.pop("patience")
-    for section in _ADDED_TO_TARGETS:
-        for name, added in msgspec.convert(settings.get(section, {}), dict[str, dict[str, Any]]).items():
-            with contextlib.suppress(KeyError, TypeError):  # The conversion reports what is wrong with `targets`.
-                settings["targets"][name] |= added
+    convert_settings(settings)
     return msgspec.convert(settings, Config, dec_hook=_duration)
 
 

@@ -18,12 +18,11 @@ from beehive import config as configuration
 from beehive.api.values.target_names import valid_name
 from beehive.config import Duration, InvalidDropIn
 from beehive.errors import ConfigError, RejectedError
-from beehive.files import read_bytes
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, Target, target_problems
+from modules.upgrader.earlier.targets import with_config_files, without_usual_kubelet
 
 _log = logging.getLogger(__name__)
-_USUAL_KUBELET = presets.PRESETS[presets.KUBERNETES].executable
 _NO_PRESET = presets.Preset(target=Target(image_path="", config="", database=""))
 
 
@@ -52,7 +51,7 @@ def load_enabled(config: Config) -> dict[str, NamedTarget]:
         return {}
     source = configuration.Source(str(path), configuration.read_file(path))
     enabled: _Enabled = configuration.load({"upgrader": _Enabled}, source)["upgrader"]
-    return _with_executable(enabled.targets, _USUAL_KUBELET, None)
+    return without_usual_kubelet(enabled.targets)
 
 
 def ambiguous_enabled(config: Config) -> tuple[InvalidDropIn, ...]:
@@ -86,41 +85,6 @@ def check_unambiguous(config: Config, own: str, invalid: Iterable[InvalidDropIn]
                 raise RejectedError(f"{problem.path} in {file.name}: {problem.text}, and restart beehive-edge")
 
 
-def config_files_note(config: Config, name: str) -> Path:
-    """Return where `--add` stores a target's `configFiles`. Release 0.6.0 would reject a target with that setting."""
-    return enabled_file(config).parent / "config-files" / f"{name}.json"
-
-
-def _with_config_files(config: Config, name: str, entry: NamedTarget) -> NamedTarget:
-    if entry.config_files is not None or not entry.files:
-        return entry
-    note = config_files_note(config, name)
-    try:
-        noted = msgspec.json.decode(read_bytes(note), type=list[str])
-    except FileNotFoundError:
-        return entry
-    except (OSError, msgspec.MsgspecError) as error:
-        _log.warning("%s is ignored, so all `files` of target %s count as data: %s", note, name, error)
-        return entry
-    return replace(entry, config_files=tuple(path for path in entry.files if path in noted))
-
-
-def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:
-    """Return the entries for the installer's file.
-
-    Release 0.2.0 lacks the preset `kubernetes`, and would ignore the whole file unless that entry names a program.
-    """
-    return _with_executable(entries, None, _USUAL_KUBELET)
-
-
-def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str | None) -> dict[str, NamedTarget]:
-    """Return the entries with the `kubernetes` target's executable set to `new`, if it is `old` now."""
-    entry = entries.get(presets.KUBERNETES)
-    if entry is None or entry.executable != old:
-        return entries
-    return entries | {presets.KUBERNETES: replace(entry, executable=new)}
-
-
 def name_of(target: Target) -> str:
     """Return the name by which jobs refer to a target."""
     return target.name or presets.guess_preset(target) or valid_name(target.service)
@@ -138,7 +102,7 @@ class Targets:
             self._entries = {}
         for name, entry in config.targets.items():
             self._entries[name] = replace(self._entries.get(name, entry), **_given_values(entry))
-            self._entries[name] = _with_config_files(config, name, self._entries[name])
+            self._entries[name] = with_config_files(enabled_file(config), name, self._entries[name])
         self.own = name_of(config.target)
         """The name of `upgrader.target`."""
         self.default = config.default_target or self.own

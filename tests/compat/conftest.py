@@ -1,6 +1,6 @@
 import pytest
 
-from tests.compat.released import RELEASES, Released
+from tests.compat.released import OLDER, PREVIOUS, RELEASES, Released
 
 
 @pytest.fixture(scope="session", params=RELEASES, ids=str)
@@ -8,6 +8,12 @@ def release(request):
     return request.param
 
 
+@pytest.fixture(scope="session", params=[*OLDER, PREVIOUS], ids=str)
+def released(request, tmp_path_factory):
+    """The source of each release to which a failed self-upgrade may return."""
+    return Released(request.param, tmp_path_factory.mktemp("released"))
+
+
 @pytest.fixture(scope="session")
-def released(release, tmp_path_factory):
-    return Released(release, tmp_path_factory.mktemp("released"))
+def previous(tmp_path_factory):
+    return Released(PREVIOUS, tmp_path_factory.mktemp("previous"))

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import inspect
 
 from modules.upgrader.config import from_json, to_json
+from tests.compat.converted import converted
 from tests.compat.internals import internal
 from tests.compat.released import source_is_at_least
 
@@ -176,6 +177,11 @@ def lost(before: Any, after: Any, path: str = "$") -> Iterator[str]:
         yield f"{path} was {before!r} and is {after!r}"
 
 
+def lost_in_reading(name: str, value: Any) -> list[str]:
+    """What today's code loses when it reads and writes a value that a release has stored."""
+    return list(lost(converted(name, value), reread(name, value)))
+
+
 def stored_files(directory: Path) -> Iterator[tuple[str, Path]]:
     """Every file of a known format below the directory, with the name of its format."""
     for name, (_, pattern) in FORMATS.items():
@@ -184,7 +190,7 @@ def stored_files(directory: Path) -> Iterator[tuple[str, Path]]:
 
 
 def content(path: Path) -> Any:
-    """The JSON value of a stored file, without the wrapper that hides some records from releases before 0.3.0."""
+    """The JSON value of a stored file, without the envelope that some records have."""
     value = json.loads(path.read_bytes())
     return value.get("wrapped", value)
 
@@ -192,7 +198,7 @@ def content(path: Path) -> Any:
 def misread(name: str, value: Any) -> list[str]:
     """What this source gets wrong in a value that a newer one wrote. It may ignore keys that it does not know."""
     try:
-        return list(lost(reread(name, value), value))
+        return list(lost(converted(name, reread(name, value)), converted(name, value)))
     except msgspec.ValidationError as error:
         return [str(error)]
 

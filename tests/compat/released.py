@@ -47,6 +47,8 @@ RELEASES = (
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES
 """The first release has no rollouts, targets, inventory, prefetches or deltas."""
+*OLDER, PREVIOUS = LATER
+"""The previous release reads all that today's code writes. The older ones read only the frozen part."""
 WITH_KINDS = RELEASES[2:]
 """The releases with pulls, configuration updates, reboots, packages, hooks, kubeadm and separate hubs."""
 

@@ -1,4 +1,4 @@
-"""Today's keadm restores a released one's backup, and a released one restores today's or rejects it as a whole."""
+"""Today's keadm restores a released one's backup, and the previous release's restores today's."""
 
 import json
 import subprocess
@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.compat.released import RELEASES, Released
+from tests.compat.released import PREVIOUS, RELEASES, Released
 from tests.support.fakes.cut_disk import read
 from tests.support.upgrader.broker import put
 
@@ -25,6 +25,13 @@ def newest_by_default(releases):
     return [*(pytest.param(release, marks=pytest.mark.exhaustive) for release in releases[:-1]), releases[-1]]
 
 
+def in_both_directions(releases):
+    """Return the cases in which each release saves, and one in which the previous release restores."""
+    saved_earlier = (pytest.param(release, False, marks=pytest.mark.exhaustive) for release in releases[:-1])
+    cases = [*saved_earlier, (PREVIOUS, False), (PREVIOUS, True)]
+    return pytest.mark.parametrize(("earlier", "is_saved_today"), cases, indirect=["earlier"], ids=str)
+
+
 @pytest.fixture(scope="module")
 def earlier(request, tmp_path_factory):
     return Released(request.param, tmp_path_factory.mktemp("released")).python
@@ -33,6 +40,7 @@ def earlier(request, tmp_path_factory):
 @pytest.fixture
 def keadm(tmp_path):
     target = {"executable": "/bin/app", "service": "app", "format": "any", "config": "/app/conf", "database": "/app/db"}
+    target["files"] = ["/app/extra"]
     upgrader = {"root": str(tmp_path), "serviceManager": "process", "soak": "0s", "target": target}
     settings = put(tmp_path / "edge.yaml", json.dumps({"upgrader": upgrader}))
     put(tmp_path / "bin/app", PROGRAM).chmod(0o755)
@@ -48,21 +56,20 @@ def keadm(tmp_path):
     (tmp_path / "bin/app").unlink()  # This ends the service.
 
 
-@pytest.mark.parametrize("earlier", newest_by_default(RELEASES), indirect=True, ids=str)
-@pytest.mark.parametrize("is_saved_today", [False, True])
+@in_both_directions(RELEASES)
 def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
     saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
     put(tmp_path / "app/db", "old")
+    put(tmp_path / "app/extra", "old")
     before = read(tmp_path / "app")
     assert "v1.0.0" in keadm(saver, "backup")
-    for name in ("conf", "db"):
+    for name in ("conf", "db", "extra"):
         put(tmp_path / "app" / name, "new").chmod(0o666)
     output = keadm(restorer, "rollback")
     assert read(tmp_path / "app") == before, output
 
 
-@pytest.mark.parametrize("earlier", newest_by_default(WITH_DIRECTORIES), indirect=True, ids=str)
-@pytest.mark.parametrize("is_saved_today", [False, True])
+@in_both_directions(WITH_DIRECTORIES)
 def test_directory_is_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
     saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
     put(tmp_path / "app/db/queue", "old")
@@ -79,6 +86,4 @@ def test_directory_is_never_taken_for_absent(tmp_path, keadm, earlier):
     queue = put(tmp_path / "app/db/queue", "messages")
     keadm(earlier, "backup")
     assert "not in the backup, so not restored: /app/db" in keadm(TODAY, "rollback")
-    keadm(TODAY, "backup")
-    assert "this-backup-needs-beehive-0.5.0-or-later" in keadm(earlier, "rollback")
     assert queue.read_text() == "messages"

@@ -12,7 +12,6 @@ from beehive.runtime.process import sections
 from beehive_cli.root import beehive
 from modules.edgehub.config import Config as EdgehubConfig
 from modules.registry import MODULES
-from modules.upgrader import config as upgrader
 
 SECTIONS = sections(MODULES)
 RENAMED = {old: new for name, kind in SECTIONS.items() for old, new in former_paths(kind, name).items()}
@@ -65,13 +64,6 @@ def test_former_name_is_a_keyword_and_an_attribute():
     assert config.repeat == config.resend_interval == 3
     with pytest.raises(TypeError, match="repeat is the former name of resend_interval"):
         EdgehubConfig(repeat=Duration(3), resend_interval=Duration(3))
-
-
-def test_keadm_request_keeps_the_released_key():
-    config = upgrader.Config(cloud=upgrader.Cloud(timeout=Duration(7)))
-    encoded = upgrader.to_json(config)
-    assert json.loads(encoded)["cloud"]["patience"] == 7
-    assert upgrader.from_json(encoded) == config
 
 
 def test_json_output_has_the_current_keys_and_can_be_loaded():

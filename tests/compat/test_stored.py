@@ -1,4 +1,4 @@
-"""Today's code reads all that a release stored or sent, and each release reads what today's writes."""
+"""Today's code reads all that a release stored or sent, and the previous release reads what today's writes."""
 
 import base64
 import json
@@ -11,8 +11,9 @@ from beehive.api.nodes.node import Node
 from beehive.api.v1alpha1.convert import converted
 from beehive.environment import from_rfc3339
 from tests.compat import formats, frames
+from tests.compat.converted import converted as in_todays_shape
 from tests.compat.internals import internal
-from tests.compat.released import FIRST, RELEASES, MissingCommitError, Released
+from tests.compat.released import FIRST, PREVIOUS, RELEASES, MissingCommitError, Released
 
 
 def secret(release, name):
@@ -34,7 +35,7 @@ FRAMES = [(release, name) for release in RELEASES for name in release.recorded("
 @pytest.mark.parametrize(("old", "name"), SAMPLES, ids=str)
 def test_every_field_of_a_stored_format_survives(old, name):
     for value in old.recorded(f"samples/{name}.json"):
-        assert list(formats.lost(value, formats.reread(name, value))) == []
+        assert formats.lost_in_reading(name, value) == []
 
 
 def test_the_files_of_a_released_host_are_read_whole(release):
@@ -44,10 +45,11 @@ def test_the_files_of_a_released_host_are_read_whole(release):
     }  # fmt: skip
     for name, path in files:
         value = formats.content(path)
-        assert list(formats.lost(value, formats.reread(name, value))) == [], path
+        assert formats.lost_in_reading(name, value) == [], path
         if name == "keadm-request":
             _, settings = internal("modules.upgrader.tool.request:read_request")(path)
-            assert list(formats.lost(value["settings"], json.loads(formats.encode("keadm-settings", settings)))) == []
+            read = json.loads(formats.encode("keadm-settings", settings))
+            assert list(formats.lost(in_todays_shape("keadm-settings", value["settings"]), read)) == []
 
 
 def test_the_identity_loads(release):
@@ -114,32 +116,26 @@ def test_a_frame_is_read_and_written_as_it_was(old, name):
     assert list(formats.lost(json.loads(recorded["frame"]), json.loads(frames.written()[name]))) == []
 
 
-def test_the_released_code_reads_todays_frames(released, tmp_path):
-    wire = released.release.recorded("wire.json")
-    (tmp_path / "frames.json").write_text(json.dumps({name: frames.written()[name] for name in wire}))
-    read = json.loads(released.run("tests.compat.frames", tmp_path / "frames.json"))
+@pytest.mark.history
+def test_the_previous_release_reads_todays_frames(previous, tmp_path):
+    written = frames.written()
+    wire = PREVIOUS.recorded("wire.json")
+    (tmp_path / "frames.json").write_text(json.dumps({name: written[name] for name in wire}))
+    read = json.loads(previous.run("tests.compat.frames", tmp_path / "frames.json"))
     assert list(formats.lost({name: one["read"] for name, one in wire.items()}, read)) == []
 
 
-def relays_health(release):
-    """`WatchHealth` goes only to a session whose inventory has a health, which a hub that does not know it removes."""
-    return (release, "inventory") in SAMPLES and '"health"' in json.dumps(release.recorded("samples/inventory.json"))
-
-
-def test_the_released_code_reads_every_value_that_todays_code_can_store(released, tmp_path):
+@pytest.mark.history
+def test_the_previous_release_reads_every_value_that_todays_code_can_store(previous, tmp_path):
     """After a rollback it has to. It ignores a new field, but a new value of an enum makes the file unreadable."""
     (tmp_path / "samples").mkdir()
     for name in formats.FORMATS:
         samples = formats.samples(name)
-        if name == "bridge-to-hub" and not relays_health(released.release):
-            samples = [one for one in samples if "tasks.watch-health" not in json.dumps(one)]
-        if name == "bridge-to-hub":  # It answers a `stop_id`, which a hub that does not know it removes.
-            samples = [sample for sample in samples if "tasks.stop-lease" not in json.dumps(sample)]
         if name == "notifier-problem":  # Only the problems of hosts are stored.
             samples = [sample for sample in samples if sample["topic"] in ("RollbackFailed", "Broken", "Lost")]
         (tmp_path / f"samples/{name}.json").write_text(json.dumps(samples))
-    found = json.loads(released.run("tests.compat.formats", tmp_path))
-    assert found == {"read": sorted(name for old, name in SAMPLES if old == released.release), "problems": []}
+    found = json.loads(previous.run("tests.compat.formats", tmp_path))
+    assert found == {"read": sorted(name for old, name in SAMPLES if old == PREVIOUS), "problems": []}
 
 
 def test_a_changed_or_missing_value_counts_as_lost_and_a_new_one_does_not():

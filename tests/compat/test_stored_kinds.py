@@ -7,10 +7,11 @@ import pytest
 
 from beehive.api.objects.kinds import KINDS, decode_job
 from modules.upgrader.attempt.record import load_record, save_record
-from modules.upgrader.config import Config, Target
+from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from tests.compat import formats
+from tests.compat.converted import converted
 from tests.compat.released import WITH_KINDS
 
 pytestmark = pytest.mark.parametrize("old", WITH_KINDS, ids=str)
@@ -32,24 +33,21 @@ def test_the_files_of_a_host_are_read_whole(old, kind):
     assert {name for name, _ in files} >= STORED[kind]
     for name, path in files:
         value = formats.content(path)
-        assert list(formats.lost(value, formats.reread(name, value))) == [], path
+        assert formats.lost_in_reading(name, value) == [], path
         if name == "keadm-request":
-            settings = value["settings"]
-            assert list(formats.lost(settings, formats.reread("keadm-settings", settings))) == [], path
+            assert formats.lost_in_reading("keadm-settings", value["settings"]) == [], path
 
 
 @pytest.mark.parametrize("kind", [kind for kind, names in STORED.items() if names >= KEADM])
 def test_keadm_saves_a_record_as_it_found_it(old, kind, tmp_path):
-    """That includes the wrapper, without which a keadm before 0.3.0 would resume any change as an upgrade."""
-    target = Target(preset="kubernetes") if kind == "kubeadm" else Target()
-    copy = Layout(Config(root=str(tmp_path), target=target))
+    copy = Layout(Config(root=str(tmp_path)))
     layouts = [Layout(Config(root=str(root))) for root in (old.golden / "kinds" / kind).glob("*/")]
     records = [(layout, path.stem) for layout in layouts for path in layout.records.glob("*.json")]
     assert records
     for layout, key in records:
         save_record(Files(), copy, key, load_record(layout, key))
-        before, after = (json.loads(one.record(key).read_bytes()) for one in (layout, copy))
-        assert list(formats.lost(before, after)) == [], layout.record(key)
+        before, after = (formats.content(one.record(key)) for one in (layout, copy))
+        assert list(formats.lost(converted("keadm-record", before), after)) == [], layout.record(key)
 
 
 @pytest.mark.parametrize("kind", ["pull", "configuration", "reboot"])

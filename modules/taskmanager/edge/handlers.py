@@ -92,7 +92,7 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
         # A repeated command may bring the builds that the job has been bound to since, and says whether the host
         # must ask before it stops. The rest of the spec is kept.
-        needs_build = attempt.spec.needs_build and task.spec.needs_build  # An older cloud may have taken over.
+        needs_build = attempt.spec.needs_build and task.spec.needs_build  # The job may have been pinned since.
         spec = _replace(
             attempt.spec, needs_build=needs_build, builds=task.spec.builds, stop_lease_wait=task.spec.stop_lease_wait
         )

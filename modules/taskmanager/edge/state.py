@@ -14,9 +14,9 @@ from beehive.messages.tasks import TaskReport, TaskSpec
 
 SCHEMA = 1
 TARGET_SCHEMA = 2
-"""The schema of a record that the first release must not resume, because it would upgrade its default target."""
+"""The schema of a record that an agent without named targets must not resume, as it would upgrade its default one."""
 WORK_SCHEMA = 3
-"""The schema of a record whose attempt is not an upgrade. Releases up to 0.2.0 would resume it as one."""
+"""The schema of a record whose attempt is not an upgrade. An agent that knows only upgrades must not resume it."""
 MAX_KEPT = 20
 """The number of finished attempts whose report is kept. The same limit applies to refused attempts."""
 

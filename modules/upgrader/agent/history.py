@@ -43,8 +43,6 @@ class _Stored(Struct):
     connected_at: float | None = None
     """When the host last had a session with the cloud, by its wall clock."""
     targets: dict[str, TargetCounts] = {}
-    unclean: dict[str, int] = {}
-    """The counts of release 0.6.0, which are kept for a rollback to it."""
 
 
 class _Loss(NamedTuple):

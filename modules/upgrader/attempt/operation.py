@@ -4,7 +4,7 @@ import enum
 
 
 class Operation(enum.Enum):
-    """The operation of an attempt. `stored.py` translates it to and from the flags that all releases store."""
+    """The operation of an attempt. `stored.py` translates it to and from the stored flags."""
 
     UPGRADE = "upgrade"
     """A change that goes forward, and is rolled back if it fails. That includes a configuration update."""

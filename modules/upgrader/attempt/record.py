@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.installed_release import Installation
 from beehive.api.objects.remarks.codes import Remark, combined
-from beehive.api.objects.remarks.text import read_remarks
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.operation import Operation
@@ -85,7 +84,7 @@ class Plan(Goal, frozen=True, kw_only=True):
 
     @property
     def changes_program(self) -> bool:
-        """Return whether this is an upgrade or its rollback, which are all that KubeEdge and older releases know."""
+        """Return whether this is an upgrade or its rollback, which are all that KubeEdge knows."""
         return not self.work
 
     @property
@@ -131,7 +130,7 @@ class Record(Struct, frozen=True, kw_only=True):
     began: float = 0.0
     """The start of the attempt in seconds since the epoch. The host's clock may be wrong."""
     number: int = 0
-    """A sequence number that increases with each attempt. It is 0 before the start and in older records."""
+    """A sequence number that increases with each attempt. It is 0 before the start, or if it is unknown."""
     last_run: str | None = None
     """The service's `Status.run` when it was stopped, or None if unknown. A later run may be of the new version."""
     stopped_at: float = 0.0
@@ -145,7 +144,7 @@ class Record(Struct, frozen=True, kw_only=True):
     acknowledged: bool = msgspec.field(default=False, name="answered")
     """Whether the cloud has responded to keadm's POST of the result. Used only for attempts of a job."""
     ended: float = 0.0
-    """When the result was reached, in seconds since the epoch. It is 0 while unfinished and in older records."""
+    """When the result was reached, in seconds since the epoch. It is 0 while unfinished, or if it is unknown."""
     probes: tuple[ProbeSpec, ...] = ()
     """The probes that passed before the service was stopped. Every version that is started must pass them."""
     ignored_probes: tuple[str, ...] = ()
@@ -187,34 +186,11 @@ class Record(Struct, frozen=True, kw_only=True):
         """Return the record with these remarks added, and without the earlier ones whose codes are in `replacing`."""
         earlier = (remark for remark in self.remarks if remark.code not in replacing)
         added = (remark.limited(_MAX_ITEMS) for remark in remarks)
-        wanted = combined((*earlier, *added))
-        if wanted == self.remarks:
-            return self
-        text = _RemarksAsText(unsaved="; ".join(map(str, wanted)))
-        return replace(self, remarks=wanted).with_section(_RemarksAsText, **msgspec.structs.asdict(text))
+        return replace(self, remarks=combined((*earlier, *added)))
 
     def remarks_with(self, *codes: str) -> list[Remark]:
         """Return the remarks that have these codes, in the order of the codes."""
         return [remark for code in codes for remark in self.remarks if remark.code == code]
-
-
-class _RemarksAsText(Struct, frozen=True):
-    """The fields in which releases up to 0.7.0 record remarks. A self-upgrade has keadm and the agent differ."""
-
-    later_settings: str = ""
-    unsaved: str = ""
-    of_trees: tuple[str, ...] = ()
-    left: str = ""
-    process_remarks: dict[str, tuple[str, ...]] = {}
-
-
-def _from_text(record: Record) -> Record:
-    """Return a stored record with the remarks that it has only as text added as data. The text stays as it is."""
-    text = record.section(_RemarksAsText)
-    on_processes = (heading + ", ".join(names) for heading, names in text.process_remarks.items())
-    remarks = read_remarks(text.later_settings, text.unsaved, *text.of_trees, text.left, *on_processes)
-    missing = (remark for remark in remarks if not record.remarks_with(remark.code))
-    return replace(record, remarks=combined((*record.remarks, *missing)))
 
 
 def load_record(layout: Layout, key: str) -> Record | None:
@@ -225,7 +201,7 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    data = encode_stored(record, runs_kubeadm=layout.runs_kubeadm)
+    data = encode_stored(record)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
 
@@ -301,5 +277,5 @@ def _unit(record: Record) -> str:
 
 def _read(path: Path) -> Record | None:
     with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return _from_text(decode_stored(read_bytes(path, limit=MAX_LARGE_BYTES), Record))
+        return decode_stored(read_bytes(path, limit=MAX_LARGE_BYTES), Record)
     return None

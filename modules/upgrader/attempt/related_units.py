@@ -1,7 +1,7 @@
 """Stops and starts the units that go with the target's service.
 
 These are the units that depend on it, those that can start it, and the services of `alsoRestart`. The record lists all
-that were running as `dependents`, so that an earlier release's keadm starts them again too.
+that were running as `dependents`, so that a resumed attempt starts them again too.
 """
 
 from msgspec.structs import replace

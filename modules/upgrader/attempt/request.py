@@ -39,8 +39,7 @@ class AttemptRequest(Goal, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: AttemptRequest) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    data = encode_stored(request, runs_kubeadm=layout.runs_kubeadm)
-    files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
+    files.replace(layout.request(unit_key(request.uid, request.attempt)), encode_stored(request))
 
 
 def read_request(path: Path) -> tuple[AttemptRequest, Config]:

@@ -1,10 +1,10 @@
-"""Translates records and requests between their form in memory and the one that all releases store.
+"""Translates records and requests between their form in memory and the one on disk.
 
 In memory, a plan names its `work` and its `operation`, and each kind has a section of the record. On disk, the
 operation is four flags, and all fields lie side by side.
 
-A released keadm resumes whatever it can decode as a kind that it knows. All but a plain upgrade is therefore stored in
-an envelope that releases before 0.3.0 cannot decode. Work that 0.3.0 lacks also has `reboot: null`, which it refuses.
+The form of a plain upgrade and of its rollback is frozen. The agent's own rollback may return to any release, whose
+agent and keadm then read the record and the request.
 """
 
 from typing import Any, TypeVar
@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from modules.upgrader.attempt.operation import Operation
+from modules.upgrader.earlier import records as earlier
 
 _T = TypeVar("_T", bound=Struct)
 
@@ -26,8 +27,6 @@ SECTION_DEFAULTS: dict[str, Any] = {
     "prepared_targets": [],
 }
 """The fields of the sections that every stored record has, with their defaults."""
-_KEEPING_DATA = "RollbackKeepingData"
-"""The stored `work` of a rollback that keeps the data. Releases up to 0.5.0 would ignore a mere flag."""
 
 
 class _Flags(Struct, frozen=True):
@@ -51,36 +50,22 @@ _FLAGS = {
 _OPERATIONS = {flags: operation for operation, flags in _FLAGS.items()}
 
 
-class _Envelope(Struct, frozen=True):
-    """The form that older releases ignore. They still count `number` in their sequence."""
-
-    wrapped: dict[str, Any] | None = None
-    number: int = 0
-
-
-def encode_stored(value: Struct, *, runs_kubeadm: bool) -> bytes:
+def encode_stored(value: Struct) -> bytes:
     """Encode a record or a request for its file."""
-    stored = flatten(value)
-    plan = _plans_in(stored)[0]
-
-    # `reboot` is False only for an upgrade or a configuration update. It is None for work that 0.3.0 lacks.
-    is_plain = plan["reboot"] is False and not (plan["config"] or plan["packages"] or runs_kubeadm)
-    return msgspec.json.encode(stored if is_plain else _Envelope(stored, stored.get("number", 0)))
+    return msgspec.json.encode(earlier.wrap_update(flatten(value)))
 
 
 def flatten(value: Struct) -> dict[str, Any]:
     """Return the stored fields of a record or a request."""
     stored = msgspec.json.decode(msgspec.json.encode(value), type=dict[str, Any])
     for plan in _plans_in(stored):
-        if plan.pop("keeps_data"):
-            plan.update(work=_KEEPING_DATA)
+        if not plan["keeps_data"]:
+            del plan["keeps_data"]
         if plan["work"] in ("", "ConfigUpdate", "Reboot"):
-            # Release 0.3.0 knows these, by the fields `config` and `reboot`.
+            # These are stored as the fields `config` and `reboot`.
             details = plan.pop("details")
             work = plan.pop("work")
             plan.update(config=details, reboot=work == "Reboot")
-        else:
-            plan.update(reboot=None)
         if "operation" in plan:  # A request has none.
             _write_flags(plan)
     sections = stored.pop("sections", {})
@@ -89,13 +74,13 @@ def flatten(value: Struct) -> dict[str, Any]:
 
 def decode_stored(data: bytes, wanted: type[_T]) -> _T:
     """Decode what any release has stored. Raises msgspec.MsgspecError."""
-    stored = msgspec.json.decode(data, type=_Envelope).wrapped or msgspec.json.decode(data)
+    stored = earlier.unwrap(data)
+    earlier.convert_remarks(stored)
     try:
         for plan in _plans_in(stored):
             if "work" not in plan:
                 plan.update(work=_work_of(plan), details=plan.get("config"))
-            if plan["work"] == _KEEPING_DATA:
-                plan.update(work="", keeps_data=True)
+            earlier.convert_plan(plan)
             if "event" in plan:
                 _read_flags(plan)
     except (LookupError, TypeError, AttributeError) as error:

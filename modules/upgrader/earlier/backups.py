@@ -1,9 +1,15 @@
-"""Describes what releases up to 0.4.0 have saved as a set of paths, so that there is one way to restore."""
+"""Describes what earlier releases have saved as a set of paths, so that there is one way to restore.
+
+Releases up to 0.4.0 saved only single files. Those up to 0.6.0 may have saved a database without its logs.
+"""
 
 import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from modules.clients.file_digests import digest_of
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import Backup, SavedFile
 from modules.upgrader.host.files import attributes_of
@@ -16,7 +22,23 @@ from modules.upgrader.host.pathset.model import Entry, Listing, Scope, entries_o
 def listing_of(disk: Disk, directory: Path, backup: Backup) -> Listing:
     """Return the saved set of a backup of any release."""
     files = (*((file.role, file) for file in backup.files), *((covered.FILES, file) for file in backup.further))
-    return backup.paths or listing_of_files(disk, directory, files)
+    return backup.paths or _listing_of_files(disk, directory, files)
+
+
+def with_logs(disk: Disk, listing: Listing) -> Listing:
+    """Return the set with the logs of its databases in scope, so that a restore removes today's logs."""
+    return replace(listing, scopes=tuple(covered.with_logs(disk, scope) for scope in listing.scopes))
+
+
+def database_copy(layout: Layout, key: str, digest: str, backup: Backup) -> Listing | None:
+    """Return the set of the database copy beside an attempt's record, if there is one with this digest."""
+    copy = layout.saved_database(key)
+    if not (layout.database and digest and digest_of(copy) == digest):
+        return None
+    saved = backup.file("database")
+    access = saved.access if saved else None
+    file = SavedFile("database", copy.name, layout.origin(layout.database), sha256=digest, access=access)
+    return _listing_of_files(covered.disk_of(layout), copy.parent, [(file.role, file)])
 
 
 def copy_of(layout: Layout, backup: Backup, path: Path) -> Path | None:
@@ -28,7 +50,7 @@ def copy_of(layout: Layout, backup: Backup, path: Path) -> Path | None:
     return next((directory / entry.copy for entry in entries if entry.path == real and entry.is_file), None)
 
 
-def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, SavedFile]]) -> Listing:
+def _listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, SavedFile]]) -> Listing:
     """Return a listing for a backup of an earlier release, from its single files and their roles.
 
     Those releases recorded a directory as an absent file. A record of absence is therefore trusted only for a database

@@ -1,7 +1,7 @@
 """What the installer, the doctor and `beehive image` may use of a host, so that they see it as the agent does."""
 
-from modules.upgrader.earlier.release_list import PROJECT_FILES
 from modules.upgrader.host.application import libraries, recipes
+from modules.upgrader.host.application.contents import PROJECT_FILES
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.health.agent_probe import agent_link

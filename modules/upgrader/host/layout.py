@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from modules.upgrader.config import Config
+from modules.upgrader.earlier.names import DATABASE_COPY_SUFFIX
 from modules.upgrader.host.names import checked_name, checked_version
 from modules.upgrader.presets import preset_of
 
@@ -171,8 +172,8 @@ class Layout:
         return self.records / f"{checked_name(key)}.json"
 
     def saved_database(self, key: str) -> Path:
-        """Return the path of the database copy that releases up to 0.4.0 took after the old version stopped."""
-        return self.records / f"{checked_name(key)}.database"
+        """Return the path of the database copy beside an attempt's record, which only `earlier/backups.py` reads."""
+        return self.records / f"{checked_name(key)}{DATABASE_COPY_SUFFIX}"
 
     def config_copy(self, key: str, name: str) -> Path:
         """Return the path of a copy of the file that a configuration update changes, such as the one `before`."""

@@ -18,7 +18,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.services.service import Service
-from modules.upgrader.targets import Targets, as_stored, enabled_file, load_enabled
+from modules.upgrader.targets import Targets, enabled_file, load_enabled
 
 _NOT_A_PAIR = "is not TARGET=REPOSITORY; write one like kubelet=registry.example/kubelet, without a tag"
 _HEAD = f"""\
@@ -111,7 +111,7 @@ def _with_allowed(
 def _save(config: Config, entries: dict[str, NamedTarget]) -> None:
     if not config.targets_file:
         raise RejectedError("upgrader.targetsFile is empty, so the targets cannot be saved")
-    plain = msgspec.json.decode(msgspec.json.encode(as_stored(entries), enc_hook=Duration.formatted))
+    plain = msgspec.json.decode(msgspec.json.encode(entries, enc_hook=Duration.formatted))
     path = enabled_file(config)
     files = Files()
     files.directory(path.parent)

@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.files import read_bytes
+from modules.upgrader.earlier.names import HELD_VOLUMES
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services import guard_unit
@@ -65,7 +66,7 @@ def install(host: Host) -> None:
         return
     guard_unit.install(host.files, host.layout.root, host.service)
     host.services.reload()
-    if guard_unit.FORMER_RECORDS.is_dir():
+    if HELD_VOLUMES.is_dir():
         host.services.launch(guard_unit.guard_of(host.service))
 
 

@@ -8,6 +8,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from modules.upgrader.earlier.names import HELD_VOLUMES
 from modules.upgrader.host.pathset.mounts import read_mounts
 from modules.upgrader.host.services import guard_unit
 from modules.upgrader.pods.witness import Witness
@@ -29,12 +30,12 @@ exit ${{failed:-0}}
 """
 _RELEASE = f"""
 is_mounted() {{ grep -qF "/${{record##*/}}/{_MARKERS} " /proc/self/mountinfo; }}
-for record in {_RECORDS}/* {guard_unit.FORMER_RECORDS}/*; do
+for record in {_RECORDS}/* {HELD_VOLUMES}/*; do
     markers=$(readlink "$record") || continue
     while is_mounted && umount --lazy "$markers"; do :; done
     if is_mounted; then echo "$markers cannot be unmounted"; failed=1; else rm "$record"; fi
 done
-rmdir {guard_unit.FORMER_RECORDS} 2>/dev/null
+rmdir {HELD_VOLUMES} 2>/dev/null
 exit ${{failed:-0}}
 """
 

@@ -92,7 +92,7 @@ class Extracted(Struct, frozen=True):
     left_out: str = ""
     """Some names of the release's files that the target does not install, or empty if there are none."""
     left_out_remark: Remark | None = None
-    """The same as data. Releases up to 0.7.0 do not write it."""
+    """The same as data, if the manifest has that."""
 
 
 def uses_image(host: Host, image: str) -> bool:
@@ -493,7 +493,7 @@ def _build_of(staged: Extracted, architecture: str) -> Build:
 
 
 def _content(staged: Extracted) -> str:
-    """Return the digest by which nodes compare their builds. As in released agents, it omits kubeadm's programs."""
+    """Return the digest by which nodes compare their builds. All agents omit kubeadm's programs from it."""
     more = [digest for name, digest in sorted(staged.companions.items()) if name not in kubeadm.COMPANIONS]
     return combined((staged.program, *more)) if more else staged.program
 

@@ -208,7 +208,7 @@ class Backups(Part):
         only_database = may_be_repeated and runs_external_tool
         writer = self._writer or self._reopen()
         self._writer = None
-        if writer is None:  # An earlier release has begun this attempt.
+        if writer is None:  # The backup cannot be updated, so it is made again.
             if only_database and not self.layout.database:
                 return
             writer = self._begin(load_backup(self.layout, plan.from_version))
@@ -320,7 +320,7 @@ class VersionVerifier(Part):
     def _update_keadm(self) -> None:
         """Update KubeEdge's keadm at the end of the VERIFY phase, where it adds no downtime.
 
-        It has no phase of its own because an older release could not read such a record. After a power loss the attempt
+        It has no phase of its own because the phases of an upgrade's record are frozen. After a power loss the attempt
         either verifies again or restores the backup.
         """
         plan = self.plan

@@ -309,7 +309,7 @@ class Restore(Part):
     def _newer_data(self) -> Data | None:
         """Return data that was saved apart from the backup and is restored in place of the backup's data, if any.
 
-        Such data is a database copy that a release up to 0.4.0 took for this attempt. For a requested rollback, it can
+        Such data is a database copy beside this attempt's own record. For a requested rollback, it can
         also be what an earlier rollback has failed to restore.
         """
         if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):

@@ -21,7 +21,7 @@ from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets
-from modules.upgrader.earlier.backups import listing_of
+from modules.upgrader.earlier.backups import listing_of, with_logs
 from modules.upgrader.host import discovery
 from modules.upgrader.host.application.rollback import Edits
 from modules.upgrader.host.application.trees import places_of
@@ -154,8 +154,7 @@ class RestorePlanner:
         """Compare the disk with those paths of a saved set that the target still names, and record what is refused."""
         disk = self.disk()
         in_trees = (covered.COMPANIONS, covered.PROGRAM) if self._host.layout.link else (covered.COMPANIONS,)
-        # A release up to 0.6.0 may have saved a database without its logs. Today's logs must still go with it.
-        listing = replace(listing, scopes=tuple(covered.with_logs(disk, scope) for scope in listing.scopes))
+        listing = with_logs(disk, listing)
         overwritten = {f"{plan.tree.top}/{path}" for plan in self.trees.plans for path in plan.overwritten}
 
         def includes(path: str, role: str) -> bool:
@@ -353,7 +352,7 @@ def space_lacking(host: Host, restored: Backup | None) -> int:
 def may_have_data(host: Host) -> bool:
     """Return False if the target is Beehive's agent and names no data, so that every rollback keeps the data.
 
-    The released agent to which that target returns must be able to read the record of the attempt.
+    Its record then has the frozen form of a plain rollback, which the agent of any release can read.
     """
     is_agent = presets.preset_of(host.config.target) == presets.BEEHIVE
     names_data = bool(host.layout.database or host.config.target.files)

@@ -10,7 +10,7 @@ class VersionSection(AsideSection, frozen=True):
     """What the attempt has saved, restored and reported."""
 
     saved_database: str = ""
-    """The digest of the database copy that a release up to 0.4.0 took after the stop, or empty if there is none."""
+    """The digest of the database copy beside the record, or empty if there is none."""
     saved: str = ""
     """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
     companions: tuple[str, ...] = ()

@@ -113,7 +113,7 @@ def _run_command(host: Host, timeout: float) -> str:
         )
     _modified, path = max(written)
     version = host.current().version
-    earlier = last_snapshot(host, version).path  # Releases up to 0.8.0 have recorded nothing else.
+    earlier = last_snapshot(host, version).path  # It may be missing from the list of copies.
     remember_copies(host, map(Path, filter(None, (earlier, str(path)))), version)
     note = _note_file(host, version)
     host.files.directory(note.parent)

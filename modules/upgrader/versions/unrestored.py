@@ -1,8 +1,8 @@
 """Keeps the data that a failed rollback could not restore, for the next rollback to that version.
 
 A newer backup may contain what the failed version left. A backup is therefore marked while a rollback restores it, and
-a marked one is set aside instead of being replaced. Releases up to 0.4.0 kept a copy of the database beside the
-attempt's record instead. Either goes once a later attempt has reached another version and completed or rolled back.
+a marked one is set aside instead of being replaced. A copy of the database beside an attempt's record
+counts as such data too. Either goes once a later attempt has reached another version and completed or rolled back.
 """
 
 import contextlib
@@ -13,13 +13,12 @@ from msgspec import Struct
 
 from beehive.api.values.version import same
 from beehive.environment import rfc3339
-from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records
-from modules.upgrader.earlier.backups import listing_of_files
+from modules.upgrader.earlier.backups import database_copy
 from modules.upgrader.host.backups import covered
-from modules.upgrader.host.backups.backup import UNRESTORED, Backup, SavedFile, read_manifest
+from modules.upgrader.host.backups.backup import UNRESTORED, Backup, read_manifest
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.pathset.model import Listing
@@ -50,7 +49,7 @@ def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
             if directory == own_directory:
                 return None
             return Data(directory, manifest.paths, since=(directory / MANIFEST).stat().st_mtime)
-    # No marked backup has the data, but a release up to 0.4.0 may have left a copy of the database.
+    # No marked backup has the data, but a copy of the database may be beside an attempt's record.
     for key, record in reversed(all_records(layout).items()):
         restored_version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
         if record.result and same(restored_version, backup.version):
@@ -71,15 +70,9 @@ def _marked_backups(directories: Iterable[Path]) -> list[tuple[Path, Backup]]:
 
 
 def copy_beside(layout: Layout, key: str, record: Record, backup: Backup) -> Data | None:
-    """Return the copy of the database that an earlier release has taken for this attempt, if it is intact."""
-    digest = record.section(VersionSection).saved_database
-    copy = layout.saved_database(key)
-    if not (layout.database and digest and digest_of(copy) == digest):
-        return None
-    saved = backup.file("database")
-    access = saved.access if saved else None
-    file = SavedFile("database", copy.name, layout.origin(layout.database), sha256=digest, access=access)
-    return Data(copy.parent, listing_of_files(covered.disk_of(layout), copy.parent, [(file.role, file)]), record.began)
+    """Return the copy of the database beside this attempt's record, if it has an intact one."""
+    listing = database_copy(layout, key, record.section(VersionSection).saved_database, backup)
+    return Data(layout.records, listing, record.began) if listing else None
 
 
 def describe_copy(since: float) -> str:

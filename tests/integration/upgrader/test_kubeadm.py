@@ -20,6 +20,7 @@ from modules.upgrader.host.services.invocation import Invocation
 from modules.upgrader.keadm import dry_run, enabling
 from modules.upgrader.kinds.kubeadm.check import version_problem
 from modules.upgrader.kinds.kubeadm.commands import run
+from modules.upgrader.presets import PRESETS
 from modules.upgrader.targets import Targets, enabled_file, load_enabled
 from modules.upgrader.versions.datastore_copies import remember_copies, remove_copies
 from tests.support.fakes.peers import alone
@@ -198,11 +199,13 @@ def test_dry_runs_name_kubeadm(worker):
     assert "run kubeadm upgrade node, and replace kubeadm and kubectl" in dry_run.upgrade(worker.host, NEW, IMAGE, "")
 
 
-def test_preset_is_detected_only_under_kubeadm_and_stored_so_that_earlier_releases_can_read_it(worker):
+def test_preset_is_detected_only_under_kubeadm_and_read_as_earlier_releases_stored_it(worker):
     worker.write("etc/systemd/system/multi-user.target.wants/kubelet.service", "")
     enabling.command(Namespace(detect=True, allow=[], quiet=True), worker.config)
     assert load_enabled(worker.config)["kubernetes"] == NamedTarget()
-    assert "executable" in yaml.safe_load(enabled_file(worker.config).read_text())["upgrader"]["targets"]["kubernetes"]
+    earlier = {"kubernetes": {"executable": PRESETS["kubernetes"].executable}}
+    enabled_file(worker.config).write_text(yaml.safe_dump({"upgrader": {"targets": earlier}}))
+    assert load_enabled(worker.config)["kubernetes"] == NamedTarget()
     (worker.root / FLAGS).unlink()
     assert enabling.detect_presets(worker.config) == ["kubelet", "beehive"]
 

@@ -23,6 +23,8 @@ DIRECTORY = LISTED_DIRECTORY
 LINK = LISTED_LINK
 UNKNOWN = "unknown"
 """The content of a release's file whose digest was never recorded. It equals that of no installed file."""
+PROJECT_FILES = ("package.json", "pyproject.toml", "requirements.txt", "setup.py", "Gemfile", "composer.json")
+"""The files that mark the top directory of an application."""
 CACHE = "__pycache__"
 CODE_SUFFIXES = (
     *(".py", ".js", ".mjs", ".cjs", ".rb", ".pl", ".pm", ".php", ".lua", ".sh"),
@@ -92,11 +94,16 @@ def _read_head(place: str, needs_mode: int) -> bytes:
         return file.read(4096)
 
 
+def is_inner_path(path: str) -> bool:
+    """Return whether a path is relative, and names something within its directory."""
+    return {"", ".", ".."}.isdisjoint(path.split("/"))
+
+
 def staged_contents(staged: Path) -> dict[str, str]:
     """Return the contents of a staged directory by relative path, without Python's caches."""
     try:
         listed = msgspec.convert(json.loads(read_bytes(listing_of(staged), MAX_LARGE_BYTES)), dict[str, str])
-    except (FileNotFoundError, ValueError, msgspec.MsgspecError):  # An earlier release has staged it.
+    except (FileNotFoundError, ValueError, msgspec.MsgspecError):  # The listing only saves time.
         entries = entries_below(staged, CACHE)
         return {path: content_of(entry.path, entry.stat(follow_symlinks=False)) for path, entry in entries}
     return {path: content for path, content in listed.items() if f"/{CACHE}/" not in f"/{path}/"}

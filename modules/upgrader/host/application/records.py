@@ -18,12 +18,11 @@ from msgspec import Struct
 
 from beehive.api.values.version import is_any_version, same
 from modules.upgrader.earlier import release_list
-from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, UNKNOWN, content_of, stamp_of, status_of
+from modules.upgrader.host.application.contents import CODE_SUFFIXES, UNKNOWN, content_of, stamp_of, status_of
 from modules.upgrader.host.application.trees import MAIN, Tree
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.disk import ancestors, is_within
-from modules.upgrader.host.program.tree import entries_below
 
 INSTALLED = "installed"
 """The record of what Beehive has last installed or restored."""
@@ -152,22 +151,11 @@ def is_complete(layout: Layout, record: ReleaseRecord) -> bool:
 
 
 def of_tree(record: ReleaseRecord | None, tree: Tree) -> TreeRecord | None:
-    """Return a tree's part of the installed version's record, or else what the list of release 0.6.0 shows."""
+    """Return a tree's part of the installed version's record, or else what a list within the tree shows."""
     if record and tree.key in record.trees:
         return record.trees[tree.key]
-    listed = release_list.read(tree.at(release_list.NAME)) if tree.layout.directory else None
-    if listed is None or not listed.is_trusted:
-        return None
-    taken_over = TreeRecord()
-    for path, entry in entries_below(tree.at(), CACHE):
-        if path in listed.paths and (status := status_of(entry.path)):
-            # The program was copied apart from the other files.
-            if status.st_mtime_ns <= listed.written_ns or stat.S_ISDIR(status.st_mode) or path == tree.program:
-                taken_over.stamps[path] = stamp_of(status)
-                taken_over.contents[path] = content_of(entry.path, status)
-            else:
-                taken_over.contents[path] = UNKNOWN
-    return taken_over
+    listed = release_list.installed_entries(tree)
+    return TreeRecord(*listed) if listed else None
 
 
 def digest_of_code(layout: Layout, directory: Path) -> str:
@@ -180,7 +168,7 @@ def digest_of_code(layout: Layout, directory: Path) -> str:
     record = load(layout.releases / INSTALLED)
     if record and record.digest and MAIN in record.trees:
         release, paths = record.digest, list(record.trees[MAIN].contents)
-    elif listed := release_list.read(directory / release_list.NAME):
+    elif listed := release_list.read(directory):
         release, paths = listed.digest, list(listed.paths)
     digest = hashlib.sha256(os.fsencode(release))
     for path in sorted(path for path in paths if path.endswith(CODE_SUFFIXES)):

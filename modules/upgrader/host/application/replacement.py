@@ -17,8 +17,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.upgrader.earlier import release_list
-from modules.upgrader.host.application.contents import status_of
+from modules.upgrader.earlier.names import RELEASE_LIST, RENAMES
+from modules.upgrader.host.application.contents import is_inner_path, status_of
 from modules.upgrader.host.application.permissions import give_all, of_directory
 from modules.upgrader.host.application.survey import Survey
 from modules.upgrader.host.application.trees import WORK, Tree
@@ -26,9 +26,6 @@ from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.pathset.disk import ancestors
 from modules.upgrader.host.pathset.model import escaped, unescaped
 from modules.upgrader.host.program.tree import Account, copy_tree, give_tree
-
-_RENAMES = "renames.json"
-"""Release 0.6.0 kept this file in the work directory."""
 
 
 class Renames(Struct, frozen=True):
@@ -54,7 +51,7 @@ class Replacement:
         self._work = self._top.with_name(f".{self._top.name}{WORK}") if tree.key else self._top / WORK
         """The directory that holds `new` (the prepared release) and `old` (what was moved out)."""
         self.new = self._work / "new"
-        self._journal = tree.layout.releases / f"{tree.key}.{_RENAMES}".lstrip(".")
+        self._journal = tree.layout.releases / f"{tree.key}.{RENAMES}".lstrip(".")
         self._is_resumed = is_resumed
         self._moved_out: list[str] = []
         """The entries that this process has moved to `old`, where each is named by its position."""
@@ -106,7 +103,7 @@ class Replacement:
             for path in sorted(survey.withheld):
                 self._leave_out(work / "new", path)
             with_successor = [path for path in survey.replaced if os.path.lexists(work / "new" / path)]
-        without_successor = [*sorted(set(survey.replaced) - set(with_successor)), release_list.NAME]
+        without_successor = [*sorted(set(survey.replaced) - set(with_successor)), RELEASE_LIST]
         renames = Renames(
             carried=tuple(map(escaped, survey.carried)),
             replaced=tuple(map(escaped, with_successor)),
@@ -136,15 +133,15 @@ class Replacement:
         """Return the file with the renames that have been recorded and not yet completed, if there is one."""
         if status_of(str(self._journal)):
             return self._journal
-        is_taken_over = self._is_resumed and self._is_own(self._work) and (self._work / _RENAMES).exists()
-        return self._work / _RENAMES if is_taken_over else None
+        is_taken_over = self._is_resumed and self._is_own(self._work) and (self._work / RENAMES).exists()
+        return self._work / RENAMES if is_taken_over else None
 
     def _read_renames(self, journal: Path) -> list[list[str]]:
         """Return the three lists of `Renames`."""
         with self._in_work() as work:
-            renames = read_json(journal if journal == self._journal else work / _RENAMES, Renames)
+            renames = read_json(journal if journal == self._journal else work / RENAMES, Renames)
         lists = [list(map(unescaped, paths)) for paths in msgspec.structs.astuple(renames)] if renames else []
-        if not lists or not all(release_list.is_inner_path(path) for paths in lists for path in paths):
+        if not lists or not all(is_inner_path(path) for paths in lists for path in paths):
             raise RejectedError(f"{journal} is damaged; take your own files out of {self._work}, and remove that")
         return lists
 
@@ -203,11 +200,11 @@ class Replacement:
         self.take_back(is_unused=False)
         if journal := self.pending_renames():
             self._files.discard(journal)
-        if self._is_own(self._work) and status_of(str(self._work / _RENAMES)) is None:
+        if self._is_own(self._work) and status_of(str(self._work / RENAMES)) is None:
             with self._in_work() as work:
                 self._files.remove_tree(work / "new")
                 self._files.remove_tree(work / "old")
-                self._files.remove(work / f".{_RENAMES}.new")
+                self._files.remove(work / f".{RENAMES}.new")
             self._files.remove_directory(self._work)
             self._files.sync(self._work.parent)
 
@@ -220,7 +217,7 @@ class Replacement:
             return False
         parent = self._work.parent.stat()  # On a file system without modes, such as FAT, no directory is private.
         is_safe = not status.st_mode & 0o077 or (parent.st_uid == status.st_uid and not parent.st_mode & 0o022)
-        return is_safe and set(os.listdir(work)) <= {"new", "old", _RENAMES, f".{_RENAMES}.new"}
+        return is_safe and set(os.listdir(work)) <= {"new", "old", RENAMES, f".{RENAMES}.new"}
 
     def _foreign(self) -> RejectedError:
         return RejectedError(f"{self._work} belongs to no open attempt, and may hold files of yours; move it away")

@@ -25,7 +25,7 @@ from modules.upgrader.host.application.survey import has_rows_in_log
 from modules.upgrader.host.application.trees import Tree
 from modules.upgrader.host.pathset.database import database_of, is_database, logs_of
 from modules.upgrader.host.pathset.disk import is_within
-from modules.upgrader.host.pathset.model import Entry, verified_copy
+from modules.upgrader.host.pathset.model import Entry
 from modules.upgrader.host.pathset.restore import TEMPORARY
 
 
@@ -62,12 +62,11 @@ class SavedTree:
         return DIRECTORY if entry.is_directory else LINK + entry.link if entry.link else entry.sha256 or "other"
 
     def _taken_over(self) -> TreeRecord | None:
-        """Return what the list of release 0.6.0 in the backup shows."""
-        entry = self.entries.get(release_list.NAME)
-        if entry is None or not entry.is_file or entry.user != os.geteuid() or entry.mode & 0o022:
+        """Return what a list within the saved tree shows."""
+        paths = release_list.saved_paths(self.backup, self.entries)
+        if paths is None:
             return None
-        listed = release_list.read(verified_copy(self.backup, entry))
-        return TreeRecord({path: self.content(path) or UNKNOWN for path in listed.paths}) if listed else None
+        return TreeRecord({path: self.content(path) or UNKNOWN for path in paths})
 
 
 class TreeRollback:

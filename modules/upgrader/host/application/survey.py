@@ -278,7 +278,7 @@ class Survey:
     def _is_link_of_release(self, path: str, content: str) -> bool:
         """Return whether the entry gives the release's file once symlinks are followed, on the host and in the record.
 
-        An image shortens a chain of symlinks, and agents up to 0.6.0 have installed copies in their place.
+        An image shortens a chain of symlinks, and a host may have copies in their place.
         """
         end = path
         seen = set()

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from modules.clients.file_digests import digest_of
-from modules.upgrader.earlier import release_list
+from modules.upgrader.earlier.names import RELEASE_LIST
 from modules.upgrader.host.application import contents
 from modules.upgrader.host.application.environments import relocated_launchers
 from modules.upgrader.host.layout import RELEASE, Layout
@@ -82,7 +82,7 @@ class Tree:
         """Return whether the path is a temporary copy of the program, or another of Beehive's own entries."""
         directory, slash, name = self.program.rpartition("/")
         hidden = f"{directory}{slash}.{name}"
-        return path in (f"{hidden}.new", f"{hidden}.previous", release_list.NAME, WORK)
+        return path in (f"{hidden}.new", f"{hidden}.previous", RELEASE_LIST, WORK)
 
     # ---- A release's files for this tree ----------------------------------------------------------------------------
 
@@ -96,7 +96,7 @@ class Tree:
         if self.only:
             return {self.only: digest_of(staged)}, {}
         release = contents.staged_contents(staged)
-        release.pop(release_list.NAME, None)
+        release.pop(RELEASE_LIST, None)
         launchers = {} if self.is_linked else relocated_launchers(staged, release, self.layout.below(self.top))
         launchers.pop(self.program, None)
         release.update({path: f"sha256:{hashlib.sha256(data).hexdigest()}" for path, data in launchers.items()})

@@ -13,6 +13,7 @@ from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
 from modules.clients.file_digests import digest_of
+from modules.upgrader.earlier.names import NEEDS_NEWER
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.host.pathset.database import is_intact
@@ -36,7 +37,7 @@ UNRESTORED = "unrestored"
 
 
 class SavedFile(Struct, frozen=True):
-    """One file of a backup, as all releases list it."""
+    """A single file of a backup, which has a name of its own there."""
 
     role: Role
     name: str
@@ -47,10 +48,6 @@ class SavedFile(Struct, frozen=True):
     sha256: str = ""
     access: tuple[int, int, int] | None = None
     """The original's owner, group and mode. None if unknown, for a unit file, or for a directory tree."""
-
-
-NEEDS_NEWER = SavedFile("unit", "this-backup-needs-beehive-0.5.0-or-later", "/", 0, "none")
-"""A file that never exists. Earlier releases reject a backup that lists it, instead of restoring only a part."""
 
 
 class Backup(Struct, frozen=True):
@@ -65,13 +62,13 @@ class Backup(Struct, frozen=True):
     replaced: bool = False
     """Whether a rollback made this backup of the version it removed. If so, it is restored only when named."""
     further: tuple[SavedFile, ...] = ()
-    """The target's `files`. They are listed apart, because the first release cannot read another role."""
+    """The target's `files`, if the backup has them as single files. A new backup has them only in `paths`."""
     healthy: bool | None = None
-    """Whether this program was seen healthy with these files. None in backups of releases that did not record it."""
+    """Whether this program was seen healthy with these files. None if that was not recorded."""
     attempt: str = ""
     """The key of the job's attempt for which it was made. It remains if all other state of that attempt is lost."""
     paths: Listing | None = None
-    """Everything that was saved. None in backups of releases up to 0.4.0, which have only `files` and `further`."""
+    """Everything that was saved. If it is None, `earlier/backups.py` derives it from `files` and `further`."""
     boot: str = ""
     """The ID of the boot in which it was made."""
     builds: dict[str, str] = {}
@@ -81,7 +78,7 @@ class Backup(Struct, frozen=True):
     def is_rollback_point(self) -> bool:
         """Return whether the host may return to this backup without being told to.
 
-        A backup of an earlier release counts unless a rollback removed its version. It is verified when it is restored.
+        If its health is unknown, it counts unless a rollback removed its version. It is verified when it is restored.
         """
         return not self.replaced if self.healthy is None else self.healthy
 
@@ -123,7 +120,10 @@ def read_manifest(path: Path) -> Backup | None:
 
 def _decode(path: Path) -> Backup:
     backup = msgspec.json.decode(read_bytes(path / MANIFEST, limit=MAX_LARGE_BYTES), type=Backup)
-    return replace(backup, paths=translated(backup.paths, unescaped)) if backup.paths else backup
+    if backup.paths is None:
+        return backup
+    files = tuple(file for file in backup.files if file.name != NEEDS_NEWER)
+    return replace(backup, files=files, paths=translated(backup.paths, unescaped))
 
 
 def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole: bool = True) -> Backup:
@@ -184,8 +184,7 @@ def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) ->
 
 def _verify_file(path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
-    # Neither the record of an absent file nor the marker `NEEDS_NEWER` has a copy.
-    if not file.name or (file == NEEDS_NEWER and backup.paths):
+    if not file.name:  # The record of an absent file has no copy.
         return file
     copy = path / file.name
     digest = digest_of(copy) or digest_of_tree(copy)

@@ -1,9 +1,8 @@
 """Writes a target's backup while its service runs, and brings it up to date once the service has stopped.
 
-A backup is either complete or absent. KubeEdge's keadm and earlier releases of Beehive find single files in it under
-the names that they know. If it holds more than that, its manifest makes those releases reject it.
+A backup is either complete or absent. KubeEdge's keadm finds single files in it under the names that it knows.
 
-The backup is written as a *draft*, which one rename publishes. A *single file* is one that those programs know, such as
+The backup is written as a *draft*, which one rename publishes. A *single file* has a name of its own in it, such as
 the configuration or the database. A *role* says why a path is saved; `covered.py` lists the roles.
 """
 
@@ -22,7 +21,6 @@ from modules.upgrader.host.application import records
 from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import (
-    NEEDS_NEWER,
     UNRESTORED,
     Backup,
     Role,
@@ -44,17 +42,14 @@ from modules.upgrader.host.services.process import boot_id
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.host.system.package_database import installed_builds
 
-MAX_NAMED_FILES = 100
-"""How many of the target's `files` are also listed for earlier releases."""
 _MAX_NAME = 200
 _NO_UNIT = Unit()
 
 
 class _SingleFile(NamedTuple):
-    """A file that has a name of its own in the backup, under which KubeEdge's keadm and earlier releases find it."""
+    """A file that has a name of its own in the backup, under which KubeEdge's keadm finds it."""
 
-    role: Role | None
-    """None for the target's `files`."""
+    role: Role
     origin: str
     real: str
     """The origin with its symlinks resolved."""
@@ -88,7 +83,7 @@ class BackupWriter:
             entry.path: entry.copy for entry in self.saver.entries.values() if not entry.copy.startswith(f"{COPIES}/")
         }
         """For each real path whose copy is not among the anonymous `COPIES`, the name of that copy."""
-        self._taken = {MANIFEST, COPIES, UNRESTORED, NEEDS_NEWER.name, layout.program, *self._names.values()}
+        self._taken = {MANIFEST, COPIES, UNRESTORED, layout.program, *self._names.values()}
         """The names in the backup's directory that are reserved or in use."""
 
     @classmethod
@@ -112,7 +107,7 @@ class BackupWriter:
 
     @classmethod
     def reopen(cls, files: Files, layout: Layout, version: str, unit: Unit) -> "BackupWriter | None":
-        """Verify a version's backup for further updates. Return None if an earlier release has made it."""
+        """Verify a version's backup for further updates. Return None if it has no `paths` to update."""
         backup = load_backup(layout, version)
         return cls(files, layout, layout.backup(version), backup, unit) if backup.paths else None
 
@@ -209,7 +204,7 @@ class BackupWriter:
             self._files.remove_tree(self._layout.draft)
             raise
 
-    # ---- The form that KubeEdge's keadm and earlier releases read ---------------------------------------------------
+    # ---- The form that KubeEdge's keadm reads -----------------------------------------------------------------------
 
     def _name_program(self, disk: Disk) -> None:
         """Record the name in the backup of the program, or of each path in it if it is a directory."""
@@ -223,7 +218,7 @@ class BackupWriter:
     def _name_single_files(self, disk: Disk) -> list[_SingleFile]:
         """Choose a name in the backup for each single file that has none yet, and return all single files."""
         single_files = []
-        for role, origin, name in self._preferred_names(disk):
+        for role, origin, name in self._preferred_names():
             is_utf8 = shown(origin) == origin
             if not is_utf8 or len(os.fsencode(name)) > _MAX_NAME or origin in self._layout.linked_settings:
                 continue
@@ -233,20 +228,17 @@ class BackupWriter:
             single_files.append(_SingleFile(role, origin, real))
         return single_files
 
-    def _preferred_names(self, disk: Disk) -> list[tuple[Role | None, str, str]]:
+    def _preferred_names(self) -> list[tuple[Role, str, str]]:
         """Return the role, the origin and the preferred name of each single file."""
         layout = self._layout
         paths: dict[Role, Path | None] = {"config": layout.config, "database": layout.database, "tool": layout.keadm}
-        named: list[tuple[Role | None, str, str]] = [
+        named: list[tuple[Role, str, str]] = [
             (role, layout.origin(path), path.name) for role, path in paths.items() if path
         ]
         for unit_file in map(Path, self.unit.files):
             is_drop_in = unit_file.suffix == ".conf"
             name = f"{unit_file.parent.name}-{unit_file.name}" if is_drop_in else unit_file.name
             named.append(("unit", str(unit_file), name))
-        matches = dict.fromkeys(path for pattern in layout.file_patterns for path in disk.matches(pattern))
-        if len(matches) <= MAX_NAMED_FILES:
-            named += [(None, origin, f"file-{number}-{Path(origin).name}") for number, origin in enumerate(matches, 1)]
         return named
 
     def _take_name(self, preferred: str) -> str:
@@ -278,30 +270,16 @@ class BackupWriter:
         return SavedFile(role, entry.copy, origin, entry.size, entry.sha256, access)
 
     def _described(self, program: SavedFile, single_files: list[_SingleFile]) -> Backup:
-        """Return the updated manifest. It lists `NEEDS_NEWER` if earlier releases would restore only a part.
-
-        Those releases restore only `files` and `further`. That is everything as long as each saved path of the target's
-        database, configuration and `files` is a single file or a symlink.
-        """
+        """Return the updated manifest."""
         files = [program]
-        further = []
-        listed_names = set()
         for role, origin, real in single_files:
-            file = self._saved_file(role or "config", origin, real)
-            if file.name:
-                listed_names.add(file.name)
-            if role is None:
-                if file.name:
-                    further.append(file)
-            elif file.name or role != "tool":  # That a file is absent is recorded too, unless it is keadm.
+            file = self._saved_file(role, origin, real)
+            if file.name or role != "tool":  # That a file is absent is recorded too, unless it is keadm.
                 files.append(file)
-        named = (entry for entry in self.saver.by_role.of(covered.NAMED) if not entry.link)
-        if any(entry.copy not in listed_names for entry in named):
-            files.append(NEEDS_NEWER)
         return replace(
             self.backup,
             files=tuple(files),
-            further=tuple(further),
+            further=(),
             enablement=self.unit.enablement,
             paths=self.saver.listing,
             boot=boot_id(),

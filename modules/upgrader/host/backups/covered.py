@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from modules.clients.rancher import flag
 from modules.upgrader import presets
 from modules.upgrader.config import Target
-from modules.upgrader.earlier import release_list
+from modules.upgrader.earlier import names as earlier
 from modules.upgrader.host.application.trees import WORK
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout
@@ -39,7 +39,7 @@ COMPANIONS = "companions"
 """A setting whose paths are saved with the role `FILES`."""
 DIRECTORY = "directory"
 RELEASE_LIST = "release-list"
-"""The roles of an application's directory without the paths that other roles have, and of release 0.6.0's list."""
+"""The roles of an application's directory without the paths that other roles have, and of a release's list in it."""
 OF_RELEASE = frozenset({PROGRAM, DIRECTORY, RELEASE_LIST})
 """The roles that the service does not write, so that they need not be saved again once it has stopped."""
 NAMED = frozenset({DATABASE, CONFIG, FILES})
@@ -117,7 +117,7 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
         Scope(CONFIG, (layout.origin(layout.config),) if layout.config else ()),
         *(_unit_scopes(layout.service, unit) if unit.files or unit.enablement else ()),
         Scope(FILES, tuple(path for path in layout.file_patterns if path not in patterns), patterns),
-        Scope(RELEASE_LIST, (layout.origin(layout.directory / release_list.NAME),) if layout.directory else ()),
+        Scope(RELEASE_LIST, (layout.origin(layout.directory / earlier.RELEASE_LIST),) if layout.directory else ()),
         Scope(DIRECTORY, (layout.origin(layout.directory),) if layout.directory else ()),
     )
     apart = (

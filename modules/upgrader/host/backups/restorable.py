@@ -27,7 +27,6 @@ from modules.upgrader.host.application import remarks
 from modules.upgrader.host.application.survey import survey_all
 from modules.upgrader.host.application.trees import places_of
 from modules.upgrader.host.backups import covered
-from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
 from modules.upgrader.host.health.checks import DiskSpace, require_disk_space
 from modules.upgrader.host.health.command_owners import ownership_warning
 from modules.upgrader.host.health.preflight import viewer
@@ -39,6 +38,8 @@ from modules.upgrader.host.pathset.places import SYSTEM_DIRECTORIES
 from modules.upgrader.host.program.tree import entries_below
 from modules.upgrader.host.services.service import Unit
 
+_MAX_FILES_IN_AGENT = 100
+"""The agent leaves a backup with more of the target's settings and data files to keadm."""
 _PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot has its own
 _BLOCK = 4096
 _GET_FLAGS = 0x80086601
@@ -489,7 +490,7 @@ def needs_keadm(host: Host) -> bool:
             return True
         if role in covered.NAMED:
             named_count += 1
-            if named_count > MAX_NAMED_FILES or stat.S_ISDIR(status.st_mode):
+            if named_count > _MAX_FILES_IN_AGENT or stat.S_ISDIR(status.st_mode):
                 return True
         if role == covered.DATABASE and not os.access(agent_disk.at(path), os.W_OK):  # SQLite writes in order to read.
             return True

@@ -2,7 +2,7 @@
 
 from pathlib import PurePosixPath
 
-from modules.upgrader.host.backups.backup import NEEDS_NEWER, Backup
+from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.covered import UNIT_DIRECTORIES
 from modules.upgrader.host.services.service import Service, ServiceManager
 
@@ -24,7 +24,7 @@ def enable_as(services: ServiceManager, service: Service, now: str, before: str)
 def misplaced_unit(backup: Backup, service: Service) -> str | None:
     """Return why the backup's unit files must not be written, or None. A linked unit can be anywhere."""
     for file in backup.files:
-        is_saved_unit = file.role == "unit" and file.name and file != NEEDS_NEWER
+        is_saved_unit = file.role == "unit" and file.name
         if not is_saved_unit:
             continue
         path = PurePosixPath(file.origin)

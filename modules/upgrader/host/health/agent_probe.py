@@ -28,11 +28,10 @@ class _Response(Struct):
 
 def agent_link(path: Path, timeout: float) -> Link:
     """Return the state of the agent's connection to the cloud. Raises UnavailableError."""
-    for question in ("link", "status"):  # The first release knows only the second, which takes longer.
-        line, _ = ask(path, msgspec.json.encode({"ask": question}), timeout)
-        with contextlib.suppress(msgspec.MsgspecError):
-            if link := msgspec.json.decode(line, type=_Response).link:
-                return link
+    line, _ = ask(path, msgspec.json.encode({"ask": "link"}), timeout)
+    with contextlib.suppress(msgspec.MsgspecError):
+        if link := msgspec.json.decode(line, type=_Response).link:
+            return link
     raise UnavailableError(f"{path} does not report the connection to the cloud")
 
 

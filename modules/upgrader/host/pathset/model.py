@@ -70,7 +70,7 @@ class Listing(Struct, frozen=True, omit_defaults=True):
     mounts: tuple[str, ...] = ()
     """The mount points above and within the set."""
     volumes: tuple[tuple[str, str], ...] | None = None
-    """The mount point and the identity of each volume that the scopes touch. None in the sets of release 0.5.0."""
+    """The mount point and the identity of each volume that the scopes touch. None if they were not recorded."""
     count: int = 0
     """The number of copies. `size` is their total size in bytes."""
     size: int = 0

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from beehive.errors import RejectedError
 from modules.clients.file_digests import digest_of
+from modules.upgrader.earlier.path_sets import is_known_to_be_new
 from modules.upgrader.host.pathset.disk import Disk, is_within
 from modules.upgrader.host.pathset.model import Entry, Listing, shown
 from modules.upgrader.host.pathset.mounts import are_different
@@ -94,7 +95,6 @@ def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, Rejected
 def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -> Iterator[str]:
     """Yield the mount points above and within the set whose volume was not there when the set was saved."""
     identities = dict(listing.volumes or ())
-    parents = {parent.path for parent in listing.parents}
     for volume in sorted(disk.volumes_of(listing.scopes) - SYSTEM_DIRECTORIES):
         # There are three cases: a volume was mounted here at the time of the backup, none was, or the backup is too old
         # to list its volumes.
@@ -102,8 +102,8 @@ def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -
             is_other = are_different(identities[volume], disk.identity(volume))
         elif listing.volumes is not None:
             is_other = True
-        else:  # Release 0.5.0 noted only the mount points at the paths that it saved, and above them.
-            is_other = volume not in listing.mounts and (volume in parents or is_within(volume, entries))
+        else:
+            is_other = is_known_to_be_new(volume, listing, entries)
         if is_other:
             yield volume
 

@@ -223,7 +223,7 @@ class Restorer:
             self._differences.intact.setdefault(identity_of(entry), entry.path)
 
     def _make_directory(self, path: str) -> None:
-        """Create a missing directory that the set does not describe, as in the backups of releases up to 0.4.0."""
+        """Create a missing directory that the set does not describe, as in a backup of single files."""
         if self._differences.disk.stat(path):
             return
         self._make_directory(os.path.dirname(path))

@@ -31,7 +31,7 @@ class Companions:
         self._files.sync(place.parent)
 
     def release(self) -> None:
-        """Remove the copies. Releases up to 0.6.0 also kept directories under these names."""
+        """Remove the copies, and any directories that were left under their names."""
         for place in self._places.values():
             self._remove(_beside(place, "new"))
             self._remove(_beside(place, "previous"))

@@ -42,7 +42,7 @@ def record_version(files: Files, layout: Layout, version: str) -> None:
     is_known = recorded_version(layout, layout.executable) == version
     of_release = _digest_of_release(layout, layout.executable)
     if not is_known or (of_release and of_release not in _load(layout)):
-        # Releases up to 0.6.0 know only the first of these digests.
+        # The first digest still identifies the files if their record is lost, or is already that of the next release.
         new = {digest: version for digest in (_digest(layout, layout.executable), of_release) if digest}
         others = [item for item in _load(layout).items() if item[0] not in new]
         versions = dict(others[-_KEPT:]) | new  # The newest come last.

@@ -12,6 +12,7 @@ import subprocess
 from pathlib import Path
 
 from beehive.files import read_text
+from modules.upgrader.earlier.names import HOLD_VOLUMES_FILES
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, Service
 from modules.upgrader.redaction import describe_error, one_line
@@ -19,13 +20,6 @@ from modules.upgrader.redaction import describe_error, one_line
 NAME = "beehive-guard@"
 STATE = Path("/run/beehive-guard")
 COMMAND = ("/usr/local/bin/beehive", "keadm", "guard", "edge")
-FORMER_RECORDS = Path("/run/beehive-held-volumes")
-"""Release 0.8.0 lists its mounts here, and only its own agent would remove them."""
-_FORMER_FILES = (
-    "run/beehive-hold-volumes",
-    "run/systemd/system/*.wants/beehive-hold-volumes.service",
-    "run/systemd/system/beehive-hold-volumes.service",
-)
 _UNITS = "etc/systemd/system"
 _SCRIPT_TIMEOUT = 60.0
 _TEXT = f"""\
@@ -62,7 +56,7 @@ def _paths(root: Path, service: Service) -> tuple[Path, Path]:
 
 
 def _former_files(root: Path) -> list[Path]:
-    return [path for pattern in _FORMER_FILES for path in root.glob(pattern)]
+    return [path for pattern in HOLD_VOLUMES_FILES for path in root.glob(pattern)]
 
 
 def is_installed(root: Path, service: Service) -> bool:

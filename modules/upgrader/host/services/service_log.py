@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from beehive.files import read_bytes
+from modules.upgrader.earlier.records import unwrap
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.redaction import arguments_of, parts_of_fields, without_values
 
@@ -23,9 +24,8 @@ def without_given_values(service: Service, lines: list[str]) -> list[str]:
 
 
 def _updated_values(records: Path) -> Iterator[str]:
-    """Yield the values that configuration updates have set, from the records in the form that all releases store."""
+    """Yield the values that configuration updates have set, from their stored records."""
     for path in records.glob("*.json"):
         with contextlib.suppress(OSError, msgspec.MsgspecError, LookupError, TypeError):
-            record = msgspec.json.decode(read_bytes(path))
-            fields = record["wrapped"]["order"]["config"]["fields"]
+            fields = unwrap(read_bytes(path))["order"]["config"]["fields"]
             yield from msgspec.convert(fields, dict[str, str]).values()

@@ -11,8 +11,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.earlier.release_list import PROJECT_FILES
-from modules.upgrader.host.application.contents import CODE_SUFFIXES
+from modules.upgrader.host.application.contents import CODE_SUFFIXES, PROJECT_FILES
 from modules.upgrader.host.program.version_text import APPLICATION_SERVERS, INTERPRETER
 from modules.upgrader.host.system.shared_files import is_common_directory
 from modules.upgrader.keadm.adding.findings import Finding, Report

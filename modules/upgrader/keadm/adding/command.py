@@ -19,6 +19,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from modules.clients.images import host_architecture
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, target_problems
+from modules.upgrader.earlier.targets import config_files_note
 from modules.upgrader.host.application import libraries, recipes
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.health import preflight
@@ -35,7 +36,7 @@ from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.keadm.adding import proposal
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, observe
-from modules.upgrader.targets import Targets, config_files_note
+from modules.upgrader.targets import Targets, enabled_file
 
 _AGENT = Service("beehive-edge")
 _ORDER = (
@@ -62,7 +63,6 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
         )
     service = observe(machine, arguments.add.removesuffix(".service"))
     name = arguments.name or valid_name(service.name)
-    # An earlier release ignores a `.yml` file. It would not start with settings that it does not know.
     file = drop_in_directory(settings) / f"target-{name}.yml"
     _check_new(config, service.name, name, None if arguments.dry_run else file)
     report = Report()
@@ -83,12 +83,11 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
     if not (arguments.yes or _ask(f"Save it as {file}, and restart the agent?")):
         _say("Nothing was saved. To save it without a question, add --yes.")
         return EXIT_FAILED
-    note = config_files_note(config, name)
-    if entry.config_files or note.exists():
-        machine.files.directory(note.parent)
-        machine.files.replace(note, msgspec.json.encode(entry.config_files or ()))
+    note = config_files_note(enabled_file(config), name)
+    if note.exists():  # It is left from a removed target of this name.
+        machine.files.discard(note)
     machine.files.directory(file.parent)
-    machine.files.replace(file, _as_yaml(name, replace(entry, config_files=None)).encode())
+    machine.files.replace(file, _as_yaml(name, entry).encode())
     _say(f"Saved {file}.")
     if machine.services.status(_AGENT).active:
         machine.services.restart(_AGENT)

@@ -9,8 +9,7 @@ from pathlib import Path
 
 from beehive.files import MAX_LARGE_BYTES, read_text
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.earlier.release_list import PROJECT_FILES
-from modules.upgrader.host.application.contents import CODE_SUFFIXES
+from modules.upgrader.host.application.contents import CODE_SUFFIXES, PROJECT_FILES
 from modules.upgrader.host.pathset.database import database_of, is_database, may_be_log
 from modules.upgrader.host.system.shared_files import is_common_directory, why_shared
 from modules.upgrader.keadm.adding.application import CONFIG_SUFFIXES

@@ -16,8 +16,6 @@ class Location(Struct, frozen=True, kw_only=True):
     is_drop_in: bool = False
     main: str = ""
     """The file that a drop-in is applied over, if there is one."""
-    flags: tuple[str, ...] = ()
-    """The names of the service's flags, which only release 0.3.0 stores and uses."""
 
 
 class ConfigPlan(Struct, frozen=True, kw_only=True):

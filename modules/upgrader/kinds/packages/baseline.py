@@ -34,11 +34,11 @@ class _Saved(Struct, frozen=True):
     after: dict[str, str] = {}
     """The same after the transaction, if it was completed."""
     directories: dict[str, _Directory] = {}
-    """The directories above the files that existed, by real path. Releases up to 0.5.0 saved none."""
+    """The directories above the files that existed, by real path."""
 
 
 class Baseline:
-    """The state before one transaction. It is empty until it is taken, and 0.3.0 took none."""
+    """The state before one transaction. It is empty until it is taken."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self._files = files

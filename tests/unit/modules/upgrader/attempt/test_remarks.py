@@ -1,4 +1,4 @@
-"""The remarks in keadm's record reach the cloud on every path, and released programs share that record."""
+"""The remarks in keadm's record reach the cloud on every path, also from the text of earlier releases."""
 
 import json
 
@@ -9,8 +9,9 @@ from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.messages.wire.http_reports import upgrade_result
 from beehive_cli.job import render, watch
 from modules.upgrader.agent import status
-from modules.upgrader.attempt.record import all_records, load_record
+from modules.upgrader.attempt.record import all_records, load_record, save_record
 from modules.upgrader.attempt.remarks import for_cloud
+from modules.upgrader.host.files import Files
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.keadm.cloud_report import body_of
 from tests.support.fakes.jobs import START
@@ -63,16 +64,10 @@ def test_secret_in_an_item_stays_on_the_host(shop):
     assert "hunter22" not in repr(for_cloud(shop.layout, record, record.result))
 
 
-def test_record_has_the_text_that_a_released_agent_reports(shop):
-    (key,) = all_records(shop.layout)
-
-    assert str(WARNING) in json.loads(shop.layout.record(key).read_text())["unsaved"]
-
-
 def test_text_of_a_released_keadm_becomes_remarks(shop):
     (key,) = all_records(shop.layout)
     stored = json.loads(shop.layout.record(key).read_text())
-    del stored["remarks"], stored["unsaved"]
+    del stored["remarks"]
     stored["later_settings"] = "v1.0.0 ignores maxPods"
     stored["of_trees"] = ["missing, and only in the backup of v1.0.0: a, b, c and 1,200 more"]
     stored["process_remarks"] = {"volumes emptied, so recreate ": ["Pod shop/till"]}
@@ -83,3 +78,16 @@ def test_text_of_a_released_keadm_becomes_remarks(shop):
         Remark("OnlyInBackup", ("a", "b", "c"), more=1200, version="v1.0.0"),
         Remark("VolumesEmptied", ("Pod shop/till",)),
     )
+
+
+@pytest.mark.parametrize("field", ["unsaved", "left"])
+def test_withdrawn_remark_does_not_return_from_the_text_of_a_released_keadm(shop, field):
+    (key,) = all_records(shop.layout)
+    stored = json.loads(shop.layout.record(key).read_text())
+    shop.layout.record(key).write_text(json.dumps(stored | {"remarks": [], field: str(WARNING)}))
+    record = load_record(shop.layout, key)
+    assert record.remarks == (WARNING,)
+
+    save_record(Files(), shop.layout, key, record.with_remarks(replacing=[WARNING.code]))
+
+    assert load_record(shop.layout, key).remarks == ()

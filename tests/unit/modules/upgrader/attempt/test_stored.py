@@ -52,3 +52,13 @@ def test_operation_is_stored_as_the_flags_that_releases_read(tmp_path, operation
     assert stored["for_restore"] is operation.name.endswith("_FOR_RESTORE")
     assert not {"operation", "odd_flags"} & set(stored)
     assert load_record(host.layout, "a-0") == record
+
+
+def test_rollback_that_an_earlier_release_stored_as_work_keeps_the_data(tmp_path):
+    host = MemoryHost(tmp_path)
+    stored = flatten(Record(plan=host.plan()))
+    stored["order"] |= {"work": "RollbackKeepingData", "reboot": None}
+    host.files.directory(host.layout.records)
+    host.layout.record("a-0").write_text(json.dumps({"wrapped": stored, "number": 0}))
+
+    assert load_record(host.layout, "a-0").plan == replace(host.plan(), keeps_data=True)

@@ -11,11 +11,12 @@ from modules.upgrader.attempt import verify
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.config import Config, Hook, Hooks, NamedTarget
+from modules.upgrader.earlier.targets import config_files_note
 from modules.upgrader.host.application import survey
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import executor_of, finish, run_attempt
-from modules.upgrader.targets import Targets, config_files_note
+from modules.upgrader.targets import Targets, enabled_file
 from modules.upgrader.versions import planning
 from modules.upgrader.versions.section import VersionSection
 from tests.support.fakes.memory_host import KillableFiles, Killed
@@ -178,7 +179,7 @@ def test_work_of_a_hook_is_no_edit(tmp_path):
 def test_further_settings_return_with_the_old_program(tmp_path):
     entry = NamedTarget(executable="/usr/bin/broker", files=("/etc/b.conf", "/srv/data"))
     config = Config(root=str(tmp_path), targets={"broker": entry})
-    put(config_files_note(config, "broker"), '["/etc/b.conf", "/etc/removed.conf"]')
+    put(config_files_note(enabled_file(config), "broker"), '["/etc/b.conf", "/etc/removed.conf"]')
     host = Broker(tmp_path, files=entry.files, config_files=Targets(config).settings("broker").target.config_files)
     files = [put(host.layout.below(path), "old") for path in entry.files]
     host.upgrade()

@@ -150,14 +150,14 @@ def test_default_target_has_no_control_socket() -> None:
 # ---- The connection to the cloud ------------------------------------------------------------------------------------
 
 
-def linked(*states: bool, node: str = "edge-1", knows: str = "link") -> Answerer:
+def linked(*states: bool, node: str = "edge-1") -> Answerer:
     """Answer with these states of the connection in turn, and then keep the last one."""
     left = list(states)
 
     def answer(question: dict[str, str]) -> bytes:
         if question["ask"] == "hello":
             return honest(question)
-        if question["ask"] != knows:
+        if question["ask"] != "link":
             return b'{"problem": "invalid request"}\n'
         link = Link(left.pop(0) if len(left) > 1 else left[0], 0.0, "", 0, "connection refused", node)
         return msgspec.json.encode({"link": link}) + b"\n"
@@ -179,9 +179,8 @@ def test_agent_that_does_not_reconnect_fails(tmp_path: Path, speaking: Callable[
         verify(with_timeout(tmp_path), "v0.2.0", probes)
 
 
-@pytest.mark.parametrize("knows", ["link", "status"], ids=["current", "released"])
-def test_agent_may_lose_its_session_again(tmp_path: Path, speaking: Callable[..., Path], knows: str) -> None:
-    speaking(linked(False, True, False, knows=knows))
+def test_agent_may_lose_its_session_again(tmp_path: Path, speaking: Callable[..., Path]) -> None:
+    speaking(linked(False, True, False))
     made = with_timeout(tmp_path, timeout=30)
     verify(made, "v0.2.0", made.probes(Status()))
 

@@ -2,14 +2,11 @@
 
 import json
 
-import msgspec
 import pytest
 
 from beehive import config as configuration
 from beehive.errors import ConfigError, RejectedError
-from modules.upgrader.attempt.record import Plan, Record, load_record, save_record
-from modules.upgrader.attempt.request import AttemptRequest, load_request, settings_of, write_request
-from modules.upgrader.config import Config, NamedTarget, Target, from_json, to_json
+from modules.upgrader.config import Config, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system.ownership import owner_of
@@ -74,23 +71,6 @@ def test_only_plain_package_names_are_accepted(name):
     source = configuration.Source("edge.yaml", json.dumps({"upgrader": {"target": {"packages": [name]}}}))
     with pytest.raises(ConfigError, match="is not a package's name"):
         configuration.load({"upgrader": Config}, source)
-
-
-def test_released_keadm_reads_the_settings_but_neither_record_nor_request(host):
-    entry = NamedTarget(executable="/a", install="package", packages=("a",), require_rollback_packages=False)
-    config = Config(targets={"a": entry})
-    assert msgspec.json.decode(to_json(config))["targets"] == {"a": {"executable": "/a"}}
-    assert from_json(to_json(config)) == config
-
-    same = {"uid": "u", "attempt": 0, "from_version": "v1.0.0", "to_version": "v2.0.0", "packages": ("broker",)}
-    record = Record(plan=Plan(old_digest="", new_digest="", backup="v1.0.0", **same))
-    save_record(host.files, host.layout, "u-0", record)
-    write_request(host.files, host.layout, AttemptRequest(job="", digest="", settings=settings_of(config), **same))
-    assert load_record(host.layout, "u-0") == record
-    assert load_request(host.layout, "u", 0).packages == ("broker",)
-    for path, kind in ((host.layout.record("u-0"), Record), (host.layout.request("u-0"), AttemptRequest)):
-        with pytest.raises(msgspec.ValidationError):
-            msgspec.json.decode(path.read_bytes(), type=kind)
 
 
 def test_files_are_kept_while_a_backup_or_another_target_needs_them(host, tmp_path):
