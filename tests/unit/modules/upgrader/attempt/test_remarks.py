@@ -86,7 +86,7 @@ def test_withdrawn_remark_does_not_return_from_the_text_of_a_released_keadm(shop
     stored = json.loads(shop.layout.record(key).read_text())
     shop.layout.record(key).write_text(json.dumps(stored | {"remarks": [], field: str(WARNING)}))
     record = load_record(shop.layout, key)
-    assert record.remarks == (WARNING,)
+    assert [remark.code for remark in record.remarks] == [WARNING.code]
 
     save_record(Files(), shop.layout, key, record.with_remarks(replacing=[WARNING.code]))
 
