@@ -1,8 +1,6 @@
 """The types of settings, and a YAML reader that validates each value and reports errors with their line."""
 
 import difflib
-import inspect
-import operator
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from types import NoneType
@@ -10,7 +8,7 @@ from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin
 
 import msgspec
 import yaml
-from msgspec import Meta, Struct, StructMeta
+from msgspec import Meta, Struct
 
 from beehive import documents
 from beehive.errors import Problem
@@ -54,35 +52,11 @@ class Duration(float):
         raise ValueError(f'"{value}" is not a duration; write one like 30s, 5m or 1h')
 
 
-class _SettingsMeta(StructMeta):
-    """Makes the former names of renamed settings work as keyword arguments and attributes."""
-
-    FORMER_NAMES: Mapping[str, str]
-
-    def __init__(self, *_args: Any, **_options: Any) -> None:
-        for former, current in self.FORMER_NAMES.items():
-            setattr(self, former, property(operator.attrgetter(current)))
-
-    def __call__(self, *args: Any, **values: Any) -> Any:
-        for former, current in self.FORMER_NAMES.items():
-            if former in values:
-                if current in values:
-                    raise TypeError(f"{former} is the former name of {current}; pass only {current}")
-                values[current] = values.pop(former)
-        return super().__call__(*args, **values)
-
-    @property
-    def __signature__(self) -> inspect.Signature:
-        fields = super().__signature__.parameters
-        former = [fields[current].replace(name=name) for name, current in self.FORMER_NAMES.items()]
-        return inspect.Signature([*fields.values(), *former])
-
-
-class Settings(Struct, metaclass=_SettingsMeta, frozen=True, kw_only=True, rename="camel"):
+class Settings(Struct, frozen=True, kw_only=True, rename="camel"):
     """Base class for a group of settings of which some have been renamed."""
 
     FORMER_NAMES: ClassVar[Mapping[str, str]] = {}
-    """Former attribute name -> current attribute name. The former name also works in files, variables and flags."""
+    """Former attribute name -> current attribute name. The former name works in files, variables and flags."""
 
 
 def former_keys(kind: type[Struct]) -> dict[str, str]:

@@ -16,6 +16,8 @@ from beehive.api.values.version import is_any_version, is_version
 from beehive.message import Command
 from beehive.messages.logins import RegistryLogin
 
+LEGACY_ATTEMPT = -1
+"""The attempt number in the tasks and reports of KubeEdge's own programs, which have no attempts."""
 ROLLBACK_FEATURE = "rollback"
 """The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
 TARGETS_FEATURE = "targets"

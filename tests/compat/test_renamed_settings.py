@@ -6,11 +6,10 @@ from functools import reduce
 import pytest
 from click.testing import CliRunner
 
-from beehive.config import Duration, Source, former_paths, load, where
+from beehive.config import Source, former_paths, load, where
 from beehive.errors import ConfigError
 from beehive.runtime.process import sections
 from beehive_cli.root import beehive
-from modules.edgehub.config import Config as EdgehubConfig
 from modules.registry import MODULES
 
 SECTIONS = sections(MODULES)
@@ -57,13 +56,6 @@ def test_later_source_overrides_either_name():
 def test_invalid_value_is_reported_under_the_name_that_was_written():
     with pytest.raises(ConfigError, match=r"edgehub\.repeat: .*has no unit"):
         load(SECTIONS, Source(text="edgehub: {repeat: 1}"))
-
-
-def test_former_name_is_a_keyword_and_an_attribute():
-    config = EdgehubConfig(repeat=Duration(3))
-    assert config.repeat == config.resend_interval == 3
-    with pytest.raises(TypeError, match="repeat is the former name of resend_interval"):
-        EdgehubConfig(repeat=Duration(3), resend_interval=Duration(3))
 
 
 def test_json_output_has_the_current_keys_and_can_be_loaded():

@@ -57,7 +57,6 @@ from beehive.messages.wire.frame import (
 from beehive.messages.wire.http_reports import TOO_LARGE, Post, task_status, upgrade_result
 from beehive.messages.wire.inventory import INVENTORY, inventory_frame, inventory_in
 from beehive.messages.wire.kubeedge import (
-    LEGACY_ATTEMPT,
     LEGACY_UID,
     NO_LEASE,
     RESOURCE,
@@ -84,7 +83,6 @@ __all__ = [
     "FEATURES_HEADER",
     "INVENTORY",
     "KEEPALIVE",
-    "LEGACY_ATTEMPT",
     "LEGACY_UID",
     "MAX_BYTES",
     "NO_LEASE",

@@ -11,6 +11,7 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 from beehive.api.objects.nodeupgradejob import CHECK
 from beehive.errors import RejectedError
 from beehive.messages.tasks import (
+    LEGACY_ATTEMPT,
     Downstream,
     LeaseRequest,
     PrefetchReport,
@@ -36,7 +37,6 @@ from beehive.messages.wire.frame import (
     decoded,
 )
 from beehive.messages.wire.kubeedge import (
-    LEGACY_ATTEMPT,
     LEGACY_UID,
     Task,
     is_name,

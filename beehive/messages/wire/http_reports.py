@@ -16,8 +16,8 @@ from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.remarks.codes import Remark
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
-from beehive.messages.tasks import TaskReport
-from beehive.messages.wire.kubeedge import CODES, LEGACY_ATTEMPT, LEGACY_UID, is_name
+from beehive.messages.tasks import LEGACY_ATTEMPT, TaskReport
+from beehive.messages.wire.kubeedge import CODES, LEGACY_UID, is_name
 
 _Body = TypeVar("_Body")
 

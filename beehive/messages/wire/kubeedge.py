@@ -18,11 +18,10 @@ from beehive.api.objects.nodeupgradejob import (
 )
 from beehive.api.objects.reasons import ReasonCode
 from beehive.errors import RejectedError
-from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
+from beehive.messages.tasks import LEGACY_ATTEMPT, StartTask, TaskReport, TaskSpec
 from beehive.messages.wire.frame import decoded
 
 LEGACY_UID = ""
-LEGACY_ATTEMPT = -1
 NO_LEASE = 10 * 365 * 86400.0
 """The lease in seconds for a task from an upstream CloudCore, which has no leases. In effect it never expires."""
 

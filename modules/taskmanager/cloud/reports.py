@@ -7,12 +7,12 @@ from itertools import takewhile, zip_longest
 from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
-from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
+from beehive.messages.tasks import LEGACY_ATTEMPT, LeaseRequest, PrefetchReport, TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature
 from modules.taskmanager.cloud.job_state import JobState, PendingReport
 from modules.taskmanager.cloud.orphans import OrphanRecorder
-from modules.taskmanager.cloud.plan.reports import LEGACY_ATTEMPT, applies, is_free
+from modules.taskmanager.cloud.plan.reports import applies, is_free
 from modules.taskmanager.cloud.rules.commands import cancel_task
 from modules.taskmanager.cloud.term import Term
 

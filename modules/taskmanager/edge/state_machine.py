@@ -17,7 +17,7 @@ from beehive.api.values.version import same
 from beehive.environment import rfc3339
 from beehive.message import Command
 from beehive.messages.host import StepDone
-from beehive.messages.tasks import RollBackTask, StartTask
+from beehive.messages.tasks import LEGACY_ATTEMPT, RollBackTask, StartTask
 from beehive.messages.uplink import SendToCloud
 from beehive.text import shortened
 from modules.taskmanager import codes
@@ -47,8 +47,6 @@ PULL_FLOW: Mapping[str, tuple[str | None, str | None]] = {CHECK: (PULL, None), P
 
 REPLACING_STEPS = (UPGRADE, ROLL_BACK)
 """The actions that replace the running binary. They cannot be cancelled."""
-LEGACY_ATTEMPT = -1
-"""The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
 ROLLED_BACK = ReasonCode.ROLLED_BACK
 ROLLBACK_FAILED = ReasonCode.ROLLBACK_FAILED

@@ -41,13 +41,11 @@ from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.remarks.text import read_temporary_fault, write_message
 from beehive.api.values.version import agent_version, same_tag
 from beehive.environment import from_rfc3339, rfc3339
-from beehive.messages.tasks import TaskReport
+from beehive.messages.tasks import LEGACY_ATTEMPT, TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.details import reported_remarks, with_details
 from modules.taskmanager.cloud.rules.entries import entries_of
 
-LEGACY_ATTEMPT = -1
-"""The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""
 _AFTER_SUCCESS = codes.AFTER_SUCCESS | {codes.NODE_UNHEALTHY}
 _MAX_RESULTS = 16
 _MAX_TIME_LENGTH = 40

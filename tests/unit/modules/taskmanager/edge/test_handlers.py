@@ -6,11 +6,10 @@ import pytest
 from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.message import Message
 from beehive.messages.host import RunStep, StepProgress, StopStep
-from beehive.messages.tasks import CancelTask, RejectTask, ReportAck
+from beehive.messages.tasks import LEGACY_ATTEMPT, CancelTask, RejectTask, ReportAck
 from beehive.messages.uplink import CloudReached, SendToCloud
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.state import MAX_KEPT, Decision, Moment, Record
-from modules.taskmanager.edge.state_machine import LEGACY_ATTEMPT
 from tests.support.taskmanager.edge_logic import (
     NOW,
     POLICY,
