@@ -83,15 +83,20 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
     if not (arguments.yes or _ask(f"Save it as {file}, and restart the agent?")):
         _say("Nothing was saved. To save it without a question, add --yes.")
         return EXIT_FAILED
-    note = config_files_note(enabled_file(config), name)
-    if note.exists():  # It is left from a removed target of this name.
-        machine.files.discard(note)
-    machine.files.directory(file.parent)
-    machine.files.replace(file, _as_yaml(name, entry).encode())
+    _save(machine, file, name, entry)
     _say(f"Saved {file}.")
     if machine.services.status(_AGENT).active:
         machine.services.restart(_AGENT)
     return EXIT_OK
+
+
+def _save(machine: Host, file: Path, name: str, entry: NamedTarget) -> None:
+    """Write the target's drop-in. Raises OSError."""
+    note = config_files_note(enabled_file(machine.config), name)
+    if note.exists():  # It is left from a removed target of this name.
+        machine.files.discard(note)
+    machine.files.directory(file.parent)
+    machine.files.replace(file, _as_yaml(name, entry).encode())
 
 
 def _check_new(config: Config, service: str, name: str, file: Path | None) -> None:

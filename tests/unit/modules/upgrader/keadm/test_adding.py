@@ -5,15 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from beehive import config as configuration
 from beehive.errors import RejectedError
-from modules.upgrader.config import NamedTarget
+from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.host.system import shared_files
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.adding import own_paths, proposal
-from modules.upgrader.keadm.adding.command import _recipe_for
+from modules.upgrader.keadm.adding.command import _recipe_for, _save
 from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, why_unsupported
+from modules.upgrader.targets import Targets
 from tests.support.upgrader.broker import put
 
 KUBECONFIG = "apiVersion: v1\nclusters: []\ncontexts: []\nkind: Config\n"
@@ -301,3 +304,16 @@ def test_directory_is_no_store_just_because_the_services_user_owns_it(top, monke
     data = propose(service(top, "server", unit=Unit(user="pi"), written=(index,)))[1]
 
     assert data == [top / ".local/state/broker"]
+
+
+@pytest.mark.parametrize("config_files", [("/etc/broker.conf",), None])
+def test_saved_target_has_its_own_settings_files_and_not_those_of_an_earlier_note(tmp_path, config_files):
+    put(tmp_path / "etc/beehive/config-files/broker.json", '["/srv/data"]')
+    entry = NamedTarget(executable="/opt/broker", files=("/etc/broker.conf", "/srv/data"), config_files=config_files)
+    file = tmp_path / "edge.yaml.d/target-broker.yml"
+
+    _save(Host(Config(root=str(tmp_path), service_manager="process")), file, "broker", entry)
+
+    source = configuration.Source(text=file.read_text(), flags={"upgrader.root": str(tmp_path)})
+    saved = configuration.load({"upgrader": Config}, source)["upgrader"]
+    assert Targets(saved).entry("broker") == entry
