@@ -17,6 +17,7 @@ from beehive.messages import wire
 from beehive.messages.tasks import TaskReport
 from benchmarks.hub_servers import Keys
 from benchmarks.hub_task import TASK
+from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
 
 
@@ -32,7 +33,7 @@ class Fleet:
         self.contexts = self._contexts(ca, directory, now)
         self.reports = [self._report(name) for name in self.names]
 
-    def _contexts(self, ca: pki.Pair, directory: Path, now: float) -> list[ssl.SSLContext]:
+    def _contexts(self, ca: Pair, directory: Path, now: float) -> list[ssl.SSLContext]:
         key = ec.generate_private_key(ec.SECP256R1())
         private = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
         csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, hashes.SHA256())

@@ -40,8 +40,9 @@ from beehive.module import Endpoint
 from beehive.runtime.gc_scheduler import GcScheduler
 from benchmarks.hub_plain import Aiohttp, Websockets
 from benchmarks.hub_task import TASK
+from modules.clients.certificates import Pair
 from modules.cloudhub.config import Config, Https, Websocket
-from modules.cloudhub.credentials.pki import Authority, Pair
+from modules.cloudhub.credentials.pki import Authority
 from modules.cloudhub.module import CloudHub
 from modules.cloudhub.ports import tls
 

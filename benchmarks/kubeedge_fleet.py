@@ -26,6 +26,7 @@ import msgspec
 from benchmarks import wave
 from benchmarks.interpreter import shipped_python
 from benchmarks.measure import cpu_seconds, peak_bytes, table, write
+from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
 from tests.support.cluster.kubeedge import NEW, program
 from tests.support.cluster.network import GATEWAY, Network
@@ -118,7 +119,7 @@ def through_kubeedge(count: int, node_limit: int) -> dict[str, float]:
         }
 
 
-def _start_kubeedge(stack: ExitStack, server: ApiServer, directory: Path, ca: pki.Pair, node_limit: int) -> list[int]:
+def _start_kubeedge(stack: ExitStack, server: ApiServer, directory: Path, ca: Pair, node_limit: int) -> list[int]:
     """Start CloudCore and the controller manager with Go's default garbage collection. Return their process IDs."""
     serving = pki.make_server(ca, ["127.0.0.1"], time.time())
     files = {

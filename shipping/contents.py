@@ -77,6 +77,11 @@ _UNUSED_ON_HOSTS = (
 EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
 """The modules and packages that each program omits."""
 
+_ONLY_IF_IMPORTED = (
+    *_CLOUD_MODULES, "beehive_cli.display", "modules.clients.certificates", "modules.clients.kube", "modules.rules",
+)  # fmt: skip
+"""The packages of which the file for hosts has only what its other modules import."""
+
 IMPORTED_BY_NAME = (
     "uvloop",
     "httptools",
@@ -90,10 +95,7 @@ IMPORTED_BY_NAME = (
 
 def roots(program: str, ours: list[str]) -> list[str]:
     """Return the modules from which the build follows imports. `ours` lists all of Beehive's modules."""
-    skipped = (
-        *EXCLUDED[program],
-        *((*_CLOUD_MODULES, "beehive_cli.display", "modules.clients.kube", "modules.rules") if program == EDGE else ()),
-    )
+    skipped = (*EXCLUDED[program], *(_ONLY_IF_IMPORTED if program == EDGE else ()))
     return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not _is_within(name, skipped))
 
 

@@ -12,9 +12,10 @@ from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, 
 from beehive.files import read_bytes
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, NotFound, Patched, PutSecret, Rejected, Unreachable
-from modules.admission.certificates import Pair, is_ca, is_valid, make_ca, make_server
+from modules.admission.certificates import is_ca, is_valid, make_ca, make_server
 from modules.admission.config import Config, Files
 from modules.admission.registration import service_names
+from modules.clients.certificates import Pair
 
 Ask = Callable[[Request[Any]], Awaitable[Any]]
 _MAX_CONFLICTS = 20

@@ -5,13 +5,9 @@ key from the CSR.
 """
 
 import hashlib
-import ipaddress
 from collections.abc import Sequence
-from datetime import UTC, datetime
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -20,30 +16,20 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
     load_der_private_key,
 )
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 from msgspec import Struct
 
 from beehive.api.nodes.identities import IDENTITY_URI
 from beehive.api.nodes.node_certificate import MAX_PLAIN_LENGTH, URI_PREFIX
 from beehive.errors import RejectedError
 from beehive.text import shortened
+from modules.clients import certificates
+from modules.clients.certificates import BACKDATE, CA_LIFETIME, UNREADABLE, Pair, Validity, subject_name
 from modules.cloudhub.credentials.identity import ORGANISATION, common_name
 
-CA_LIFETIME = 100 * 364 * 86400.0
 SERVER_LIFETIME = 365 * 86400.0
-_UNREADABLE = (ValueError, TypeError, KeyError, UnsupportedAlgorithm, InvalidSignature, x509.InvalidVersion)
-"""The exceptions that `cryptography` raises for malformed input, in some cases only when a field is accessed."""
-_EARLIER = 3600.0
-"""Seconds by which certificates are backdated for clock skew. Short-lived ones use a tenth of their lifetime."""
 _ALWAYS = 0.0
 """The start of validity of the chain that the hub presents, so that a host whose clock is weeks behind trusts it."""
-
-
-class Pair(Struct, frozen=True):
-    """A certificate and its private key, both in DER. The key is in SEC1 format, as KubeEdge stores it."""
-
-    certificate: bytes
-    key: bytes
 
 
 class Authority(Struct, frozen=True):
@@ -60,11 +46,11 @@ class Authority(Struct, frozen=True):
 
 def make_ca(now: float) -> Pair:
     """Create a self-signed CA."""
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = certificates.new_key()
     digest = hashlib.sha256(_spki(key.public_key())).hexdigest()
-    name = _name("Beehive", f"Beehive CA {digest[:8]}")
-    builder = _as_ca(_builder(name, name, key.public_key(), _since(now, CA_LIFETIME), now + CA_LIFETIME))
-    return Pair(_signed(builder, key), _key_bytes(key))
+    name = subject_name(f"Beehive CA {digest[:8]}", "Beehive")
+    validity = Validity(now - BACKDATE, now + CA_LIFETIME)
+    return certificates.self_signed(name, key, validity, path_length=None).encoded(Encoding.DER)
 
 
 def rotate(authority: Authority, now: float) -> Authority:
@@ -80,12 +66,13 @@ def with_predecessor(authority: Authority, earlier: Authority, now: float) -> Au
     The hub presents the cross-signed certificates with its own. A node that trusts only an earlier CA can then follow
     that chain up to the CA that it knows.
     """
-    old, old_key = _opened(earlier.ca)
-    oldest_of_authority = authority.trusted[-1] if authority.trusted else authority.ca.certificate
-    oldest_certificate = x509.load_der_x509_certificate(oldest_of_authority)
-    builder = _builder(oldest_certificate.subject, old.subject, _ec(oldest_certificate), _ALWAYS, now + CA_LIFETIME)
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(old))
-    cross = _signed(_as_ca(builder).add_extension(identifier, critical=False), old_key)
+    old = _parsed(earlier.ca)
+    oldest = x509.load_der_x509_certificate(authority.trusted[-1] if authority.trusted else authority.ca.certificate)
+    key = oldest.public_key()
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        raise RejectedError("the CA has no ECDSA key")
+    validity = Validity(_ALWAYS, now + CA_LIFETIME)
+    cross = certificates.issue(old, oldest.subject, key, validity, purpose=None).public_bytes(Encoding.DER)
     trusted = (*authority.trusted, earlier.ca.certificate, *earlier.trusted)
     return Authority(authority.ca, trusted, (*authority.crosses, cross, *earlier.crosses))
 
@@ -95,24 +82,11 @@ def retire(authority: Authority) -> Authority:
     return Authority(authority.ca)
 
 
-def _as_ca(builder: x509.CertificateBuilder) -> x509.CertificateBuilder:
-    constraints = x509.BasicConstraints(ca=True, path_length=None)
-    usage = _usage(key_cert_sign=True, crl_sign=True)
-    return builder.add_extension(constraints, critical=True).add_extension(usage, critical=True)
-
-
 def make_server(ca: Pair, names: Sequence[str], now: float) -> Pair:
     """Create the hub's server certificate for these addresses and DNS names."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    issuer, ca_key = _opened(ca)
-    name = _name("Beehive", "Beehive hub")
-    builder = (
-        _builder(name, issuer.subject, key.public_key(), _ALWAYS, now + SERVER_LIFETIME)
-        .add_extension(x509.SubjectAlternativeName([_general(name) for name in names]), critical=False)
-        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(_usage(), critical=True)
-    )
-    return Pair(_signed(_by(builder, issuer), ca_key), _key_bytes(key))
+    validity = Validity(_ALWAYS, now + SERVER_LIFETIME)
+    server = certificates.issue_server(_parsed(ca), subject_name("Beehive hub", "Beehive"), names, validity)
+    return server.encoded(Encoding.DER)
 
 
 def sign_node(
@@ -122,21 +96,16 @@ def sign_node(
 
     The certificate is valid from shortly before `now`, but never from before `not_before`.
     """
-    name = _name(ORGANISATION, common_name(node))
+    name = subject_name(common_name(node), ORGANISATION)
     key = csr_key(csr)
-    issuer, ca_key = _opened(ca)
-    builder = (
-        _builder(name, issuer.subject, key, max(_since(now, lifetime), not_before), now + lifetime)
-        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
-        .add_extension(_usage(), critical=True)
-    )
+    backdated = now - min(BACKDATE, lifetime / 10)
+    validity = Validity(max(backdated, not_before), now + lifetime)
     uris = [URI_PREFIX + node] if len(node) > MAX_PLAIN_LENGTH else []
     if identity is not None:
         uris.append(f"{IDENTITY_URI}{identity}")
-    if uris:
-        alternative_names = x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris))
-        builder = builder.add_extension(alternative_names, critical=False)
-    return _signed(_by(builder, issuer), ca_key)
+    alternative_names = list(map(x509.UniformResourceIdentifier, uris))
+    issued = certificates.issue(_parsed(ca), name, key, validity, ExtendedKeyUsageOID.CLIENT_AUTH, alternative_names)
+    return issued.public_bytes(Encoding.DER)
 
 
 def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
@@ -145,7 +114,7 @@ def csr_key(csr: bytes) -> ec.EllipticCurvePublicKey:
         request = x509.load_der_x509_csr(csr)
         key = request.public_key()
         is_signed = request.is_signature_valid
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         raise RejectedError(
             f"the body is not a certificate signing request in DER: {shortened(str(error), 120)}"
         ) from None
@@ -163,37 +132,20 @@ def fingerprint(csr: bytes) -> str:
 
 def check_ca(ca: Pair) -> None:
     """Raise RejectedError if the CA's certificate and key are unreadable or do not match."""
-    certificate, key = _opened(ca)
-    if certificate.public_key() != key.public_key():
+    if not _parsed(ca).is_matching:
         raise RejectedError("the CA's certificate and its key do not match")
 
 
 def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> bool:
-    """Return whether the server certificate is from this CA, covers these names and is not due for renewal.
-
-    Renewal is due in the last third of a year, or of the certificate's lifetime if that is shorter.
-    """
-    try:
-        certificate, key = _opened(server)
-        certificate.verify_directly_issued_by(_opened(ca)[0])
-        covered = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (RejectedError, *_UNREADABLE, x509.ExtensionNotFound):
-        return False
-    begin = certificate.not_valid_before_utc.timestamp()
-    end = certificate.not_valid_after_utc.timestamp()
-    is_not_due = now < end - min(end - begin, SERVER_LIFETIME) / 3
-    return (
-        is_not_due
-        and certificate.public_key() == key.public_key()
-        and {_general(name) for name in names} <= set(covered)
-    )
+    """Return whether the server certificate is from this CA, covers these names and is not due for renewal."""
+    return certificates.can_serve(ca, server, Encoding.DER, names, now, longest=SERVER_LIFETIME)
 
 
 def has_issued(ca: Pair, certificate: bytes) -> bool:
     """Return whether this CA has signed the certificate."""
     try:
-        x509.load_der_x509_certificate(certificate).verify_directly_issued_by(_opened(ca)[0])
-    except (RejectedError, *_UNREADABLE):
+        x509.load_der_x509_certificate(certificate).verify_directly_issued_by(_parsed(ca).certificate)
+    except (RejectedError, *UNREADABLE):
         return False
     return True
 
@@ -205,21 +157,21 @@ def end_of(der: bytes) -> float:
 
 def split(concatenated: bytes) -> tuple[bytes, ...]:
     """Split concatenated DER certificates. Raise RejectedError if any is malformed."""
-    certificates: list[bytes] = []
+    parts: list[bytes] = []
     while concatenated:
         # A certificate begins with the DER tag of a SEQUENCE (0x30), then 0x82 for a length of two bytes, then the
         # length.
         if concatenated[:2] != b"\x30\x82" or len(concatenated) < 4:
             raise RejectedError("a list of certificates in DER cannot be read")
         length = 4 + int.from_bytes(concatenated[2:4], "big")
-        certificates.append(concatenated[:length])
+        parts.append(concatenated[:length])
         concatenated = concatenated[length:]
     try:
-        for certificate in certificates:
+        for certificate in parts:
             x509.load_der_x509_certificate(certificate)
-    except _UNREADABLE as error:
+    except UNREADABLE as error:
         raise RejectedError(f"a list of certificates in DER cannot be read: {error}") from None
-    return tuple(certificates)
+    return tuple(parts)
 
 
 def to_pem(der: bytes) -> bytes:
@@ -233,92 +185,10 @@ def key_to_pem(der: bytes) -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
 
 
-def _opened(pair: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """Parse a certificate and its private key. Raise RejectedError if either is unusable."""
-    try:
-        certificate = x509.load_der_x509_certificate(pair.certificate)
-        key = load_der_private_key(pair.key, None)
-        # These fields are parsed only on access, so reading them here reveals damage early.
-        _ = certificate.public_key(), certificate.subject
-    except _UNREADABLE as error:
-        raise RejectedError(f"a certificate or its key cannot be read: {shortened(str(error), 120)}") from None
-    if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise RejectedError("a private key is not an ECDSA key")
-    return certificate, key
-
-
-def _since(now: float, lifetime: float) -> float:
-    """Return the start of a new certificate's validity, which is backdated to allow for clock skew."""
-    return now - min(_EARLIER, lifetime / 10)
-
-
-def _builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, begin: float, end: float
-) -> x509.CertificateBuilder:
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key)
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(datetime.fromtimestamp(int(begin), UTC))
-        .not_valid_after(datetime.fromtimestamp(int(end), UTC))
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
-    )
-
-
-def _by(builder: x509.CertificateBuilder, issuer: x509.Certificate) -> x509.CertificateBuilder:
-    """Add the extensions of a certificate that is not a CA and is signed by `issuer`."""
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(issuer))
-    return builder.add_extension(identifier, critical=False).add_extension(
-        x509.BasicConstraints(ca=False, path_length=None), critical=True
-    )
-
-
-def _ec(certificate: x509.Certificate) -> ec.EllipticCurvePublicKey:
-    """Return the certificate's public key. Raise RejectedError if it is not an ECDSA key."""
-    key = certificate.public_key()
-    if not isinstance(key, ec.EllipticCurvePublicKey):
-        raise RejectedError("the CA has no ECDSA key")
-    return key
+def _parsed(pair: Pair) -> certificates.ParsedPair:
+    return certificates.parse(pair, Encoding.DER)
 
 
 def _spki(key: ec.EllipticCurvePublicKey) -> bytes:
     """Encode a public key as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-
-
-def _signed(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> bytes:
-    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.DER)
-
-
-def _key_bytes(key: ec.EllipticCurvePrivateKey) -> bytes:
-    return key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption())
-
-
-def _name(organisation: str, common: str) -> x509.Name:
-    return x509.Name(
-        [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organisation), x509.NameAttribute(NameOID.COMMON_NAME, common)]
-    )
-
-
-def _general(name: str) -> x509.GeneralName:
-    """Return the subject alternative name for an IP address or a DNS name."""
-    try:
-        return x509.IPAddress(ipaddress.ip_address(name))
-    except ValueError:
-        return x509.DNSName(name)
-
-
-def _usage(key_cert_sign: bool = False, crl_sign: bool = False) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=True,
-        key_cert_sign=key_cert_sign,
-        crl_sign=crl_sign,
-        content_commitment=False,
-        key_encipherment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        encipher_only=False,
-        decipher_only=False,
-    )

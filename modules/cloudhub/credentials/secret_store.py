@@ -7,9 +7,10 @@ from beehive.environment import rfc3339
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, Patched, PutSecret, Rejected, Unreachable
+from modules.clients.certificates import Pair
 from modules.cloudhub.config import Secrets
 from modules.cloudhub.credentials import pki, revocations
-from modules.cloudhub.credentials.pki import Authority, Pair
+from modules.cloudhub.credentials.pki import Authority
 from modules.cloudhub.credentials.revocations import Revocations
 
 Ask = Callable[[Request[Any]], Awaitable[Any]]

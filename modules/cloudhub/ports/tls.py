@@ -11,8 +11,9 @@ import ssl
 import tempfile
 from pathlib import Path
 
+from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
-from modules.cloudhub.credentials.pki import Authority, Pair
+from modules.cloudhub.credentials.pki import Authority
 
 
 def context(authority: Authority, server: Pair, client_certificate: ssl.VerifyMode) -> ssl.SSLContext:

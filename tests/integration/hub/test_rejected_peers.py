@@ -25,6 +25,7 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidSta
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
+from modules.clients.certificates import Pair
 from modules.clients.net.transports import abort
 from modules.cloudhub import metrics
 from modules.cloudhub.credentials import pki
@@ -72,7 +73,7 @@ BAD = {
 def context_of(cloud: Hub, shown: Shown, path: Path) -> ssl.SSLContext:
     """Return a TLS context that trusts the cloud and presents such a certificate."""
     data = cloud.secrets.stored["beehive-ca"][1]
-    ca = pki.Pair(data["cadata"], data["cakeydata"]) if shown.ours else pki.make_ca(0.0)
+    ca = Pair(data["cadata"], data["cakeydata"]) if shown.ours else pki.make_ca(0.0)
     issuer, signer = x509.load_der_x509_certificate(ca.certificate), load_der_private_key(ca.key, None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)

@@ -30,6 +30,7 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
+from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
 from modules.edgehub.client import Dial, Uplink, dial
 from modules.edgehub.reconnect import dial_order
@@ -122,7 +123,7 @@ class Records(Struct):
         return [one for one in self.orders if one.order == "StartTask"]
 
 
-def issue(directory: Path, nodes: Sequence[str], ca: pki.Pair) -> None:
+def issue(directory: Path, nodes: Sequence[str], ca: Pair) -> None:
     """Write an identity for each node. They share one key, since the hub identifies nodes by their certificates."""
     directory.mkdir(parents=True, exist_ok=True)
     key = ec.generate_private_key(ec.SECP256R1())

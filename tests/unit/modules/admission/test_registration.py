@@ -22,10 +22,11 @@ from beehive.messages.kubernetes import (
     Unreachable,
 )
 from beehive.module_metrics import CERTIFICATE_EXPIRY
-from modules.admission.certificates import Pair, is_valid, make_ca, make_server
+from modules.admission.certificates import is_valid, make_ca, make_server
 from modules.admission.config import Config, Files, Register
 from modules.admission.module import Admission
 from modules.admission.registration import patches, service_names, shipped
+from modules.clients.certificates import Pair
 from modules.clients.net.transports import abort
 from tests import TOP
 from tests.support.admission.reviews import job, request

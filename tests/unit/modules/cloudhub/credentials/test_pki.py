@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
 from modules.cloudhub.ports.tls import context
 from modules.edgehub import join
@@ -78,8 +79,8 @@ def test_server_certificate_is_reissued_when_needed() -> None:
     assert not pki.is_good_server(CA, server, (*names, "10.0.0.2"), NOW)
     assert not pki.is_good_server(CA, server, names, NOW + year * 0.7)
     assert not pki.is_good_server(pki.make_ca(NOW), server, names, NOW)
-    assert not pki.is_good_server(CA, pki.Pair(server.certificate, CA.key), names, NOW)
-    assert not pki.is_good_server(CA, pki.Pair(b"", b""), names, NOW)
+    assert not pki.is_good_server(CA, Pair(server.certificate, CA.key), names, NOW)
+    assert not pki.is_good_server(CA, Pair(b"", b""), names, NOW)
 
 
 async def test_host_with_a_slow_clock_trusts_a_new_certificate() -> None:
@@ -107,9 +108,9 @@ async def _hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Non
 
 
 @pytest.mark.parametrize(
-    "pair", [pki.Pair(b"", b""), pki.Pair(CA.certificate, b"x"), pki.Pair(CA.certificate, pki.make_ca(NOW).key)]
+    "pair", [Pair(b"", b""), Pair(CA.certificate, b"x"), Pair(CA.certificate, pki.make_ca(NOW).key)]
 )
-def test_invalid_ca_is_rejected(pair: pki.Pair) -> None:
+def test_invalid_ca_is_rejected(pair: Pair) -> None:
     with pytest.raises(RejectedError):
         pki.check_ca(pair)
     pki.check_ca(CA)
@@ -127,9 +128,9 @@ SERVER = pki.make_server(CA, ["hub"], NOW)
 NODE = pki.sign_node(CA, csr(KEY), "edge-1", NOW, 86400.0)
 READERS: dict[str, tuple[bytes, Callable[[bytes], object]]] = {
     "request": (csr(), pki.fingerprint),
-    "CA": (CA.certificate, lambda der: pki.check_ca(pki.Pair(der, CA.key))),
-    "key": (CA.key, lambda der: pki.check_ca(pki.Pair(CA.certificate, der))),
-    "hub": (SERVER.certificate, lambda der: pki.is_good_server(CA, pki.Pair(der, SERVER.key), ["hub"], NOW)),
+    "CA": (CA.certificate, lambda der: pki.check_ca(Pair(der, CA.key))),
+    "key": (CA.key, lambda der: pki.check_ca(Pair(CA.certificate, der))),
+    "hub": (SERVER.certificate, lambda der: pki.is_good_server(CA, Pair(der, SERVER.key), ["hub"], NOW)),
     "list": (CA.certificate, pki.split),
     "at a host": (NODE, lambda der: join._check(join._parsed(der), join._parsed(CA.certificate), KEY, "edge-1")),
 }
