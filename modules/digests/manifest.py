@@ -1,43 +1,23 @@
-"""Build the request for an image's manifest, and convert the response to digests or to an error for the job."""
+"""Convert an image's manifest to digests or to an error for the job."""
 
-import msgspec
 from msgspec import Struct
 
 from beehive.api.values.limits import MAX_ARCHITECTURES
+from beehive.errors import RejectedError
 from beehive.messages.images import Digests, DigestsResult, NoDigests
 from modules.clients.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
-from modules.clients.oci.model import (
-    Outline,
-    PartialPlatform,
-    PlatformEntry,
-)
+from modules.clients.oci.documents import read_as
+from modules.clients.oci.model import Outline, PartialPlatform, PlatformEntry
 from modules.clients.oci.reference import content_digest
 
 _DEFAULT_ARCHITECTURES = ("amd64", "arm64")
 """The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
-_DOCKER_HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
 _DEFAULT_PORT = ":443"
 
 
 def address(host: str) -> str:
     """Normalise `host[:port]` for comparison: lower case and without the default HTTPS port."""
     return host.lower().removesuffix(_DEFAULT_PORT)
-
-
-def repository(image: str) -> str:
-    """Return an image's repository path: `registry.io:5000/kubeedge/pause:v1` → `kubeedge/pause`."""
-    text = image.partition("@")[0]
-    head, colon, tail = text.rpartition(":")
-    if colon and "/" not in tail:
-        text = head
-    first, slash, rest = text.partition("/")
-    if not slash:
-        return f"library/{text}"
-    is_registry = "." in first or ":" in first or first == "localhost" or first != first.lower()
-    if not is_registry:
-        return text
-    is_official_image = address(first) in _DOCKER_HUB and "/" not in rest
-    return f"library/{rest}" if is_official_image else rest
 
 
 class RegistryResponse(Struct, frozen=True):
@@ -49,17 +29,14 @@ class RegistryResponse(Struct, frozen=True):
     body: bytes = b""
 
 
-_document = msgspec.json.Decoder(Outline).decode
-
-
 def parse_response(response: RegistryResponse, source: str, image: str) -> DigestsResult:
     """Return the digests by architecture, or the reason there are none. `source` and `image` are used in messages."""
     digest = content_digest(response.body)
     if response.digest.startswith("sha256:") and response.digest != digest:
         return NoDigests(f"{source} returned a manifest that does not match its Docker-Content-Digest")
     try:
-        document = _document(response.body)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        document = read_as(Outline, Outline, response.body, "The manifest")
+    except RejectedError:
         return NoDigests(f"{source} did not return an image manifest")
     kind = document.media_type or response.content_type.partition(";")[0].strip()
     kind = kind or (MANIFEST if document.manifests is None else INDEX)  # It is optional in a layout.

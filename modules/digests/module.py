@@ -13,11 +13,11 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.message import Envelope
 from beehive.messages.images import DigestsResult, ListTags, LookUpDigests, NoDigests, NoTags, Tags
 from beehive.module import Endpoint
-from modules.clients.oci.layout import Layout
+from modules.clients.oci.layout import MountedLayout
 from modules.clients.oci.reference import content_digest, parse_repository, spellings
 from modules.clients.oci.registry import ImageNotFoundError, RateLimitedError
 from modules.digests.config import Config, checked
-from modules.digests.manifest import RegistryResponse, address, parse_response, repository
+from modules.digests.manifest import RegistryResponse, address, parse_response
 from modules.digests.registry import fetch_manifest, fetch_tags
 
 _MAX_CONCURRENT_LOOKUPS = 8
@@ -64,9 +64,11 @@ class DigestsModule:
         try:
             image = parse_repository(request.image)
             if config.layout:
-                tags += await anyio.to_thread.run_sync(Layout(Path(config.layout)).tags, image, abandon_on_cancel=True)
+                tags += await anyio.to_thread.run_sync(
+                    MountedLayout(Path(config.layout)).tags, image, abandon_on_cancel=True
+                )
             if config.allows(host):
-                tags += await fetch_tags(host, repository(image.name), request.token, config)
+                tags += await fetch_tags(host, image.path, request.token, config)
             elif not tags:
                 return NoTags(_explain_not_allowed(host))
         except (RejectedError, UnavailableError) as error:
@@ -91,7 +93,7 @@ class DigestsModule:
     def _in_layout(self, request: LookUpDigests) -> DigestsResult:
         """Look up the digests in the OCI layout. The hub's mirror prefers it too, so nodes get the pinned image."""
         image = parse_repository(request.image)
-        layout = Layout(Path(self._config.layout))
+        layout = MountedLayout(Path(self._config.layout))
         tags = _possible_tags(request)
         tag = next((tag for tag in tags if layout.has(image, tag)), tags[0])
         body = layout.manifest(image, tag)
@@ -102,7 +104,10 @@ class DigestsModule:
         config = self._config
         if not config.allows(host):
             return NoDigests(_explain_not_allowed(host))
-        name = repository(request.image)
+        try:
+            name = parse_repository(request.image).path
+        except RejectedError as error:
+            return NoDigests(str(error))
         missing = []
         for tag in _possible_tags(request):
             known = self._polled.get((host, name, tag))

@@ -16,7 +16,7 @@ from beehive_cli.image.archives import links_of_environments, modes_in
 from beehive_cli.image.repository import Writer, describe
 from modules.clients import oci
 from modules.clients.images.images import Images
-from modules.clients.oci.manifest import read_document
+from modules.clients.oci.documents import read_document
 from modules.clients.oci.model import Descriptor, Index
 from modules.clients.oci.reference import content_digest
 from modules.clients.oci.registry import ImageNotFoundError

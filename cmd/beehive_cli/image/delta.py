@@ -19,8 +19,8 @@ from modules.clients.images.extraction.unpack import Layer, extract, read_layer,
 from modules.clients.images.images import Images
 from modules.clients.images.request import ImageRequest, Limits, WantedFile
 from modules.clients.images.resolver import Found, resolve_image
-from modules.clients.oci.manifest import CONFIG, decode, read_document
-from modules.clients.oci.model import Index
+from modules.clients.oci.documents import decode, read_document
+from modules.clients.oci.model import Config, Index
 from modules.clients.oci.reference import tag_of
 from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader import presets
@@ -95,7 +95,7 @@ class DeltaMaker:
                 if (platform := entry.platform)
             ]
         else:
-            config = decode(CONFIG, await self._images.small(document.config), "The image's configuration")
+            config = decode(Config, await self._images.small(document.config), "The image's configuration")
             platforms = [(config.os, config.architecture, config.variant)]
         names = (f"{name}/{variant}".rstrip("/") for system, name, variant in platforms if system == "linux")
         return list(dict.fromkeys(name.replace("arm64/v8", "arm64") for name in names))

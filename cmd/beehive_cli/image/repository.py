@@ -18,7 +18,7 @@ from modules.clients.images.registry import RegistryImages
 from modules.clients.images.request import Limits
 from modules.clients.images.sources import Access
 from modules.clients.oci import MANIFEST, registry
-from modules.clients.oci.layout import NAMES, is_name
+from modules.clients.oci.layout import NAMES, blob_name, is_name
 from modules.clients.oci.model import Descriptor
 from modules.clients.oci.reference import Repository, content_digest
 
@@ -107,7 +107,7 @@ class _LayoutWriter:
         self._names_in_full = names_in_full
 
     async def put_blob(self, blob: Descriptor, data: bytes) -> None:
-        self._replace(self._directory / "blobs" / blob.digest.replace(":", "/"), data)
+        self._replace(self._directory / blob_name(blob.digest), data)
 
     async def put_manifest(self, tag: str, body: bytes, media_type: str = MANIFEST) -> None:
         manifest = describe(media_type, body)

@@ -12,13 +12,13 @@ import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images.extraction.tar import TarReader
-from modules.clients.images.extraction.unpack import Extent, open_extent
 from modules.clients.images.images import Images
-from modules.clients.images.layout import LayoutImages, read_all
+from modules.clients.images.layout import LayoutImages
 from modules.clients.images.request import Limits
 from modules.clients.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
-from modules.clients.oci.manifest import CONFIG, decode
-from modules.clients.oci.model import Descriptor
+from modules.clients.oci.documents import decode
+from modules.clients.oci.files import Extent, open_extent, read_all
+from modules.clients.oci.model import Config, Descriptor
 from modules.clients.oci.reference import Repository, content_digest, parse_repository
 from modules.clients.oci.registry import ImageNotFoundError
 
@@ -84,9 +84,6 @@ class _Saved(msgspec.Struct, rename="pascal"):
     layers: tuple[str, ...]
 
 
-_SAVED = msgspec.json.Decoder(tuple[_Saved, ...])
-
-
 class DockerImages:
     """One repository in a `docker save` archive. The format keeps no registry manifest, so no digest can be pinned."""
 
@@ -120,7 +117,7 @@ class DockerImages:
         saved = self._saved(reference)
         config = self._blob(saved.config, DOCKER_CONFIG, "")
         body = read_all(self._blobs[config.digest], self._limits.document)
-        diff_ids = decode(CONFIG, body, "The image's configuration").rootfs.diff_ids
+        diff_ids = decode(Config, body, "The image's configuration").rootfs.diff_ids
         if len(diff_ids) != len(saved.layers):
             raise RejectedError(f"{self.name} is corrupt: its configuration lists a different number of layers.")
         pairs = zip(saved.layers, diff_ids, strict=True)
@@ -130,7 +127,7 @@ class DockerImages:
 
     def _saved(self, tag: str) -> _Saved:
         body = read_all(self._files.find("manifest.json"), self._limits.document)
-        for image in decode(_SAVED, body, f"manifest.json of {self.name}"):
+        for image in decode(tuple[_Saved, ...], body, f"manifest.json of {self.name}"):
             for name in image.repo_tags or ():
                 repository, _, saved_tag = name.rpartition(":")
                 if saved_tag == tag and parse_repository(repository) == self._repository:

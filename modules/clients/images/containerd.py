@@ -5,11 +5,13 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from modules.clients.images.layout import DirectoryFiles, LayoutImages
+from modules.clients.images.layout import LayoutImages
 from modules.clients.images.request import Limits
 from modules.clients.images.runtime import containerd_config, rancher
 from modules.clients.images.runtime.files import RuntimeFiles
 from modules.clients.images.sources import StoreSource
+from modules.clients.oci.files import DirectoryFiles
+from modules.clients.oci.layout import blob_name
 from modules.clients.oci.model import Descriptor
 from modules.clients.oci.reference import Repository, Tagged
 from modules.clients.oci.registry import ImageNotFoundError
@@ -84,4 +86,4 @@ class StoreImages(LayoutImages):
         if (listed := _listed(self._ctr, name)) is None:
             raise ImageNotFoundError(f"{self.name} has no {name}.")
         media_type, digest = listed
-        return Descriptor(media_type, digest, self._files.find(f"blobs/{digest.replace(':', '/')}").size)
+        return Descriptor(media_type, digest, self._files.find(blob_name(digest)).size)

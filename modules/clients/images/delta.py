@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.clients import oci
-from modules.clients.oci.manifest import decode
+from modules.clients.oci.documents import decode
 from modules.clients.oci.model import Descriptor
 from modules.clients.oci.reference import check_digest
 
@@ -52,9 +52,6 @@ class _Artifact(Struct):
     annotations: dict[str, str] = {}
 
 
-_ARTIFACT: Final = msgspec.json.Decoder(_Artifact)
-
-
 def tag_for(manifest_digest: str) -> str:
     """Return the tag of the delta for a platform's manifest."""
     return f"{manifest_digest.replace(':', '-')}.delta"
@@ -62,7 +59,7 @@ def tag_for(manifest_digest: str) -> str:
 
 def read_delta(body: bytes) -> Delta:
     """Parse a delta's manifest, ignoring blobs of types that a later release may add. Raises RejectedError."""
-    artifact = decode(_ARTIFACT, body, "The delta's manifest")
+    artifact = decode(_Artifact, body, "The delta's manifest")
     if artifact.config.media_type != ARTIFACT_TYPE:
         raise RejectedError(f"The delta's tag holds an artifact of type {artifact.config.media_type[:99]!r}.")
     try:

@@ -15,9 +15,10 @@ import msgspec
 
 from modules.clients import oci
 from modules.clients.images.extraction.decompress import CHUNK
-from modules.clients.images.extraction.unpack import Layer, open_extent
+from modules.clients.images.extraction.unpack import Layer
+from modules.clients.oci.documents import read_document
+from modules.clients.oci.files import open_extent
 from modules.clients.oci.layout import NAMES
-from modules.clients.oci.manifest import read_document
 from modules.clients.oci.reference import content_digest
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Protocol
 
-from modules.clients.images.extraction.unpack import Extent
+from modules.clients.oci.files import Extent
 from modules.clients.oci.model import Descriptor
 
 

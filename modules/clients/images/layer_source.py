@@ -18,12 +18,13 @@ from modules.clients.file_digests import digest_of
 from modules.clients.images import partial, patcher
 from modules.clients.images.containerd import StoreImages
 from modules.clients.images.delta import Delta, Patch, best_patch, read_delta, tag_for
-from modules.clients.images.extraction.unpack import Extent, Layer
+from modules.clients.images.extraction.unpack import Layer
 from modules.clients.images.images import Images
 from modules.clients.images.registry import RegistryImages
 from modules.clients.images.request import DeltaUse, Limits
 from modules.clients.images.resolver import Found
 from modules.clients.images.sources import Access
+from modules.clients.oci.files import Extent
 from modules.clients.oci.model import Descriptor
 from modules.clients.oci.registry import ImageNotFoundError, RegistryUnavailableError
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from beehive.errors import RejectedError
 from modules.clients.images.extraction.install import make_directories
-from modules.clients.images.extraction.unpack import Extent
+from modules.clients.oci.files import Extent
 from modules.clients.oci.model import Descriptor
 
 _SUFFIX: Final = ".part"

@@ -15,10 +15,11 @@ import modules
 from beehive.errors import RejectedError
 from beehive.interpreter import module_command
 from modules.clients.images.delta import Patch
-from modules.clients.images.extraction.unpack import Checkpoint, Extent, open_extent
+from modules.clients.images.extraction.unpack import Checkpoint
 from modules.clients.images.request import MIB, Limits
 from modules.clients.linux import resources
 from modules.clients.linux.kill import kill_group, signal_name
+from modules.clients.oci.files import Extent, open_extent
 
 _CHILD: Final = "modules.upgrader.host.patch_child"
 _TIMEOUT: Final = 120

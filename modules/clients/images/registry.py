@@ -11,13 +11,13 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.clients.images.extraction.unpack import Extent
 from modules.clients.images.partial import Partial
 from modules.clients.images.request import MIB, Limits
 from modules.clients.images.sources import Access, RegistrySource
 from modules.clients.oci import ACCEPT, CONFIG_TYPES, registry
 from modules.clients.oci.credentials import Credentials, credentials_for
-from modules.clients.oci.manifest import read_document
+from modules.clients.oci.documents import read_document
+from modules.clients.oci.files import Extent
 from modules.clients.oci.model import Descriptor, Index
 from modules.clients.oci.reference import Repository, content_digest
 from modules.clients.oci.referrers import referrers_index

@@ -7,7 +7,8 @@ import msgspec
 from beehive.errors import RejectedError
 from modules.clients.images.images import Images
 from modules.clients.images.request import ImageRequest, Limits, Resolved
-from modules.clients.oci.manifest import check_manifest, choose, read_config, read_document
+from modules.clients.oci.documents import read_document
+from modules.clients.oci.manifest import check_manifest, choose, read_config
 from modules.clients.oci.model import Config, Descriptor, Index, Manifest
 from modules.clients.oci.reference import check_digest, content_digest, parse_repository
 from modules.clients.oci.registry import ImageNotFoundError

@@ -1,20 +1,70 @@
-"""Reads from a manifest or an index what it refers to. The mirror passes the bytes on unchanged."""
+"""Parses an image's documents, for the hosts, the hub's mirror and the digests of jobs.
+
+It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in their media types.
+"""
+
+from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.clients.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
-from modules.clients.oci.model import (
-    Links,
-)
+from modules.clients.oci.model import Index, Links, Manifest
 from modules.clients.oci.reference import check_digest, content_digest
 
-_FIELDS = msgspec.json.Decoder(Links)
+_T = TypeVar("_T")
+_U = TypeVar("_U")
+
+
+class _Kind(Struct, frozen=True, rename="camel"):
+    """What tells an index from a manifest."""
+
+    media_type: str = ""
+    schema_version: int = 0
+    manifests: msgspec.Raw = msgspec.Raw()
+    config: msgspec.Raw = msgspec.Raw()
+    layers: msgspec.Raw = msgspec.Raw()
+
+
+def decode(kind: type[_T], body: bytes, subject: str) -> _T:
+    """Decode untrusted JSON or raise RejectedError. msgspec raises RecursionError for excessive nesting."""
+    try:
+        return msgspec.json.decode(body, type=kind)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise RejectedError(f"{subject} cannot be read: {error}.") from error
+
+
+def read_as(index: type[_T], manifest: type[_U], body: bytes, subject: str, declared: str = "") -> _T | _U:
+    """Parse an index or a manifest into its type, telling them apart by content. Raises RejectedError.
+
+    `declared` is the source's media type for it. A document that is valid as both is rejected, because different
+    clients could install different images from it.
+    """
+    kind = decode(_Kind, body, subject)
+    is_index = len(kind.manifests) > 0
+    has_layers = len(kind.layers) > 0
+    is_manifest = has_layers or (len(kind.config) > 0 and not is_index)  # An artifact may have no layers.
+    if is_index == is_manifest:
+        if kind.schema_version == 1:
+            raise RejectedError(
+                "The image is in Docker's schema 1, which has no digests to verify; push it again with a current tool."
+            )
+        raise RejectedError(f"{subject} is neither an index nor a manifest, or both at once.")
+    # A media type that is missing or unknown is accepted. Only one of the other kind contradicts the content.
+    for media_type in (kind.media_type, declared):
+        if media_type in (MANIFEST_TYPES if is_index else INDEX_TYPES):
+            raise RejectedError(f"{subject} is not what its media type says ({media_type}).")
+    return decode(index, body, subject) if is_index else decode(manifest, body, subject)
+
+
+def read_document(body: bytes, declared: str = "") -> Index | Manifest:
+    """Parse the index or the manifest of an image to install. Raises RejectedError."""
+    return read_as(Index, Manifest, body, "The image's manifest", declared)
 
 
 class Document(Struct, frozen=True):
-    """A manifest or an index."""
+    """A manifest or an index, whose bytes the mirror passes on unchanged."""
 
     body: bytes
     digest: str
@@ -27,15 +77,13 @@ class Document(Struct, frozen=True):
 
 
 def parse(body: bytes, origin: str) -> Document:
-    """Parse a document. Raises RejectedError, whose message begins with `origin`."""
-    try:
-        fields = _FIELDS.decode(body)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise RejectedError(f"{origin} has a manifest that cannot be read: {error}") from None
+    """Parse what a document of any artifact refers to. Raises RejectedError, whose message names `origin`."""
+    subject = f"A manifest in {origin}"
+    fields = read_as(Links, Links, body, subject)
     blobs = (*([fields.config] if fields.config else ()), *(fields.layers or ()))
     refers_to_nothing = not blobs and fields.manifests is None
     if refers_to_nothing or any(blob.size < 0 for blob in blobs):
-        raise RejectedError(f"{origin} has a manifest that is neither a valid OCI nor a Docker schema 2 manifest")
+        raise RejectedError(f"{subject} is neither a valid OCI nor a Docker schema 2 manifest")
     implied = MANIFEST if fields.manifests is None else INDEX
     return Document(
         body=body,
@@ -51,7 +99,7 @@ def index_of(referrers: list[Document]) -> bytes:
     """Return the response of the referrers API that lists these documents."""
 
     def described(document: Document) -> dict[str, object]:
-        fields = _FIELDS.decode(document.body)
+        fields = msgspec.json.decode(document.body, type=Links)
         kind = fields.artifact_type or (fields.config.media_type if fields.config else "")
         optional = {"artifactType": kind, "annotations": fields.annotations}
         required = {"mediaType": document.media_type, "digest": document.digest, "size": len(document.body)}

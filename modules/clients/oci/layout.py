@@ -1,39 +1,78 @@
-"""Looks up manifests in a directory in the OCI image layout, for the hub's mirror and for the digests of jobs."""
+"""Reads an OCI image layout, for the hosts, the hub's mirror and the digests of jobs."""
 
 from collections.abc import Mapping
 from pathlib import Path
-
-import msgspec
+from typing import Generic, TypeVar
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.oci import MAX_MANIFEST_BYTES
-from modules.clients.oci.model import (
-    Listing,
-    NamedEntry,
-)
+from modules.clients.oci.documents import read_as
+from modules.clients.oci.files import DirectoryFiles, Files, read_all
+from modules.clients.oci.model import Descriptor, Listing, NamedEntry
 from modules.clients.oci.reference import Repository, check_digest, content_digest, parse_repository
 from modules.clients.oci.registry import ImageNotFoundError
 
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 """The annotations in which an index names an image."""
 
+_Entry = TypeVar("_Entry", Descriptor, NamedEntry)
 
-class Layout:
-    """A layout that may change at any time, and that may still be an empty directory.
+
+class Layout(Generic[_Entry]):
+    """A layout in a directory or an archive. `index` is the type as which its index is read.
 
     The methods block. They raise ImageNotFoundError, another RejectedError, or UnavailableError.
     """
 
+    def __init__(self, name: str, files: Files, index: type[Listing[_Entry]], limit: int = MAX_MANIFEST_BYTES) -> None:
+        self._name = name
+        self._files = files
+        self._index: type[Listing[_Entry]] = index
+        self._limit = limit
+
+    def entries(self) -> tuple[_Entry, ...]:
+        """Return the entries of the layout's index."""
+        body = read_all(self._files.find("index.json"), self._limit)
+        return read_as(self._index, self._index, body, f"{self._name} has an index.json that").manifests or ()
+
+    def entry(self, repository: Repository, tag: str) -> _Entry:
+        """Return the entry of the image with this tag. One with the full name wins over one with only the tag."""
+        entries = self.entries()
+        named = [entry for entry in entries if _fit(entry.annotations, repository, tag) == "name"]
+        matching = named or [entry for entry in entries if _fit(entry.annotations, repository, tag) == "tag"]
+        if not matching:
+            raise ImageNotFoundError(f"{self._name} has no {repository.name}:{tag}.")
+        if len({entry.digest for entry in matching}) > 1:
+            raise RejectedError(f"{self._name} has several images under the name {repository.name}:{tag}.")
+        return matching[0]
+
+    def read(self, digest: str) -> bytes:
+        """Return the verified content of a manifest or a small blob."""
+        body = read_all(self._files.find(blob_name(digest)), self._limit)
+        if content_digest(body) != digest:
+            advice = "delete it and copy the image again"
+            raise RejectedError(f"{self._name} holds a file that does not have its digest {digest}; {advice}.")
+        return body
+
+
+class MountedLayout(Layout[NamedEntry]):
+    """The cloud's layout, which may change at any time, and may still be an empty directory."""
+
     def __init__(self, directory: Path) -> None:
+        super().__init__(f"Layout {directory}", DirectoryFiles(directory), Listing[NamedEntry])
         self._directory = directory
+
+    def entries(self) -> tuple[NamedEntry, ...]:
+        try:
+            return super().entries()
+        except ImageNotFoundError:
+            return ()
+        except RejectedError as error:  # It may be half written.
+            raise UnavailableError(error.reason) from None
 
     def path(self, digest: str) -> Path:
         """Return the file of a manifest or a blob."""
-        return self._directory / "blobs" / check_digest(digest).replace(":", "/")
-
-    def digests(self) -> list[str]:
-        """Return the digests of the manifests that the layout's index lists."""
-        return list(dict.fromkeys(entry.digest for entry in self._entries()))
+        return self._directory / blob_name(digest)
 
     def has(self, repository: Repository, reference: str) -> bool:
         """Return whether there is a manifest with this tag or digest."""
@@ -44,44 +83,24 @@ class Layout:
 
     def manifest(self, repository: Repository, reference: str) -> bytes:
         """Return the verified manifest or index with this tag or digest."""
-        digest = reference if reference.startswith("sha256:") else self._tagged(repository, reference)
-        body = _read(self.path(digest))
-        if content_digest(body) != digest:
-            raise RejectedError(f"{self.path(digest)} does not have its digest; delete it and copy the image again.")
-        return body
+        return self.read(reference if reference.startswith("sha256:") else self.entry(repository, reference).digest)
 
     def tags(self, repository: Repository) -> list[str]:
         """Return the tags under which `manifest` finds an image of this repository."""
         tags: set[str] = set()
-        for entry in self._entries():
+        for entry in self.entries():
             names = [(entry.annotations or {}).get(key, "") for key in NAMES]
             candidates = {name.rpartition(":")[2] for name in names if name}
-            tags.update(tag for tag in candidates if fit(entry.annotations, repository, tag))
+            tags.update(tag for tag in candidates if _fit(entry.annotations, repository, tag))
         return sorted(tags)
 
-    def _tagged(self, repository: Repository, tag: str) -> str:
-        """Return the digest of the image with this tag. An entry with the full name wins over one with only the tag."""
-        fits = [(fit(entry.annotations, repository, tag), entry.digest) for entry in self._entries()]
-        named = {digest for matched_by, digest in fits if matched_by == "name"}
-        tagged = {digest for matched_by, digest in fits if matched_by == "tag"}
-        digests = named or tagged
-        if not digests:
-            raise ImageNotFoundError(f"Layout {self._directory} has no {repository.name}:{tag}.")
-        if len(digests) > 1:
-            raise RejectedError(f"Layout {self._directory} has several images under the name {repository.name}:{tag}.")
-        return digests.pop()
 
-    def _entries(self) -> tuple[NamedEntry, ...]:
-        path = self._directory / "index.json"
-        try:
-            return msgspec.json.decode(_read(path), type=Listing[NamedEntry]).manifests or ()
-        except ImageNotFoundError:
-            return ()
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:  # It may be half written.
-            raise UnavailableError(f"{path} is not an OCI index: {error}.") from None
+def blob_name(digest: str) -> str:
+    """Return the path of a manifest or a blob within a layout. Raises RejectedError if the digest is malformed."""
+    return f"blobs/{check_digest(digest).replace(':', '/')}"
 
 
-def fit(annotations: Mapping[str, str] | None, repository: Repository, tag: str) -> str:
+def _fit(annotations: Mapping[str, str] | None, repository: Repository, tag: str) -> str:
     """Return how an index entry matches the image: "name" for the full name, "tag" for the tag alone, or ""."""
     names = [text for key in NAMES if (text := (annotations or {}).get(key))]
     if any(is_name(text, repository, tag) for text in names):
@@ -98,16 +117,3 @@ def is_name(text: str, repository: Repository, tag: str) -> bool:
         return parse_repository(name) == repository
     except RejectedError:
         return False
-
-
-def _read(path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            body = file.read(MAX_MANIFEST_BYTES + 1)
-    except FileNotFoundError:
-        raise ImageNotFoundError(f"There is no {path}.") from None
-    except OSError as error:
-        raise UnavailableError(f"{path} cannot be read: {error.strerror}.") from None
-    if len(body) > MAX_MANIFEST_BYTES:
-        raise RejectedError(f"{path} has more than the {MAX_MANIFEST_BYTES:,} bytes that a manifest may have.")
-    return body

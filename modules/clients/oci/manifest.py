@@ -1,14 +1,10 @@
-"""Parses an image's index, manifest and configuration, and selects the manifest for this host's platform.
+"""Selects an image's manifest for this host's platform, and checks that the host can install it."""
 
-It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in their media types.
-"""
-
-from typing import Final, Protocol, TypeVar
-
-import msgspec
+from typing import Final, Protocol
 
 from beehive.errors import RejectedError
 from modules.clients.oci import CONFIG_TYPES, INDEX_TYPES, LAYER_TYPES, MANIFEST_TYPES
+from modules.clients.oci.documents import decode
 from modules.clients.oci.model import (
     Config,
     Descriptor,
@@ -47,59 +43,11 @@ class Limits(Protocol):
     def download(self) -> int: ...
 
 
-class _Kind(msgspec.Struct, frozen=True, rename="camel"):
-    media_type: str = ""
-    schema_version: int = 0
-    manifests: msgspec.Raw = msgspec.Raw()
-    layers: msgspec.Raw = msgspec.Raw()
-
-
-_T = TypeVar("_T")
-_INDEX = msgspec.json.Decoder(Index)
-_MANIFEST = msgspec.json.Decoder(Manifest)
-CONFIG: Final = msgspec.json.Decoder(Config)
-_KIND = msgspec.json.Decoder(_Kind)
-
-
-def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
-    """Decode untrusted JSON or raise RejectedError. msgspec raises RecursionError for excessive nesting."""
-    try:
-        return decoder.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise RejectedError(f"{what} cannot be read: {error}.") from error
-
-
 def architecture_of(kernel_name: str) -> str:
     """Convert the output of `uname -m` to an OCI architecture name."""
     if kernel_name not in _KERNEL_NAMES:
         raise RejectedError(f"Machine {kernel_name!r} is not a supported architecture.")
     return _KERNEL_NAMES[kernel_name]
-
-
-def read_document(body: bytes, declared: str = "") -> Index | Manifest:
-    """Parse an index or a manifest, distinguishing them by content. `declared` is the source's media type for it.
-
-    A document that is valid as both is rejected, because different clients could install different images from it.
-    """
-    subject = "The image's manifest"
-    kind = decode(_KIND, body, subject)
-    has_manifests = bool(bytes(kind.manifests))
-    has_layers = bool(bytes(kind.layers))
-    if has_manifests == has_layers:
-        raise RejectedError(_unsupported(kind))
-    document = decode(_MANIFEST, body, subject) if has_layers else decode(_INDEX, body, subject)
-    fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
-    # A media type that is missing or unknown is accepted. Only one of the other kind contradicts the content.
-    for media_type in filter(None, (kind.media_type, declared)):
-        if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:
-            raise RejectedError(f"The image's manifest is not what its media type says ({media_type}).")
-    return document
-
-
-def _unsupported(kind: _Kind) -> str:
-    if kind.schema_version == 1:
-        return "The image is in Docker's schema 1, which has no digests to verify; push it again with a current tool."
-    return "The image's manifest is neither an index nor a manifest, or both at once."
 
 
 def choose(index: Index, architecture: str) -> Descriptor:
@@ -184,7 +132,7 @@ def check_manifest(manifest: Manifest, limits: Limits) -> int:
 
 def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
     """Parse the configuration, and reject it if it is for another platform or does not match the manifest."""
-    config = decode(CONFIG, body, "The image's configuration")
+    config = decode(Config, body, "The image's configuration")
     wanted = acceptable(architecture)
     host_architecture, _, _ = architecture.partition("/")
     # A configuration that names no variant is accepted for every variant of its architecture.

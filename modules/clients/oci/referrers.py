@@ -6,9 +6,8 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.clients import oci
-from modules.clients.oci.model import (
-    Listing,
-)
+from modules.clients.oci.documents import decode
+from modules.clients.oci.model import Listing
 from modules.clients.oci.registry import ImageNotFoundError, RegistryHttp, read_bounded
 
 _MAX_PAGES: Final = 256
@@ -26,7 +25,7 @@ async def referrers_index(client: RegistryHttp, digest: str, limit: int = oci.MA
         try:
             async with client.get(path, {"Accept": oci.INDEX}) as response:
                 body = await read_bounded(response, limit)
-            entries += _entries(body, client.name)
+            entries += decode(Listing[msgspec.Raw], body, f"The list of {client.name}").manifests or ()
         except RejectedError as error:
             if page == 1:  # Registries without the API answer in many ways.
                 raise ImageNotFoundError(error.reason) from None
@@ -37,10 +36,3 @@ async def referrers_index(client: RegistryHttp, digest: str, limit: int = oci.MA
         if not path:
             return msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": entries})
     raise RejectedError(f"{client.name} lists more than {_MAX_PAGES} pages or {limit:,} bytes of referrers.")
-
-
-def _entries(body: bytes, name: str) -> tuple[msgspec.Raw, ...]:
-    try:
-        return msgspec.json.decode(body, type=Listing[msgspec.Raw]).manifests or ()
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise RejectedError(f"{name} returned a list that is not an OCI index.") from None

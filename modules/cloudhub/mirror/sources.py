@@ -9,7 +9,7 @@ from typing import Protocol
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients import oci
 from modules.clients.oci import credentials, documents, registry
-from modules.clients.oci.layout import Layout
+from modules.clients.oci.layout import MountedLayout
 from modules.clients.oci.reference import Repository, matches
 from modules.clients.oci.referrers import referrers_index
 from modules.clients.oci.registry import ImageNotFoundError
@@ -66,7 +66,7 @@ class Sources:
         # Whether this job may use the layout and the hub's login.
         is_shared = not grant.is_pull or any(matches(pattern, repository.name) for pattern in config.shared_with_pulls)
         if config.layout and is_shared:
-            layout = Layout(Path(config.layout))
+            layout = MountedLayout(Path(config.layout))
             # The layout's tag may name another build than the pinned one, so the registry is preferred to that tag.
             references = grant.pins if grant.pins and allowed else (*grant.pins, *grant.tags)
             if await asyncio.to_thread(lambda: any(layout.has(repository, reference) for reference in references)):
@@ -89,7 +89,7 @@ class LayoutSource:
 
     name = "its layout"
 
-    def __init__(self, layout: Layout, repository: Repository, calls: SharedCalls) -> None:
+    def __init__(self, layout: MountedLayout, repository: Repository, calls: SharedCalls) -> None:
         self._layout = layout
         self._repository = repository
         self._calls = calls
@@ -101,9 +101,9 @@ class LayoutSource:
         return await asyncio.to_thread(lambda: documents.index_of(list(self._attached_to(digest))))
 
     def _attached_to(self, subject: str) -> Iterator[documents.Document]:
-        for digest in self._layout.digests():
+        for digest in dict.fromkeys(entry.digest for entry in self._layout.entries()):
             with contextlib.suppress(RejectedError):  # One damaged image must not hide the signatures of the others.
-                document = documents.parse(self._layout.manifest(self._repository, digest), self.name)
+                document = documents.parse(self._layout.read(digest), self.name)
                 if document.subject == subject:
                     yield document
 

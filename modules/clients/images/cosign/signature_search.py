@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 import anyio.to_thread
-import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
@@ -21,7 +20,7 @@ from modules.clients.images.images import Images
 from modules.clients.images.request import Evidence, ImageRequest, Signature
 from modules.clients.images.resolver import Found, fetch_tagged
 from modules.clients.oci import MANIFEST_TYPES
-from modules.clients.oci.manifest import decode, read_document
+from modules.clients.oci.documents import decode, read_document
 from modules.clients.oci.model import Descriptor, Index
 from modules.clients.oci.reference import check_digest, content_digest
 from modules.clients.oci.registry import ImageNotFoundError
@@ -49,9 +48,6 @@ class _Envelope(Struct, rename="camel"):
 
 class _Bundle(Struct, rename="camel"):
     dsse_envelope: _Envelope | None = None
-
-
-_BUNDLES: Final = msgspec.json.Decoder(_Bundle)
 
 
 async def verified(images: Images, request: ImageRequest, found: Found, required: Sequence[Signers]) -> Evidence:
@@ -164,7 +160,7 @@ def _signatures(layer: Descriptor, body: bytes) -> list[Signature]:
             return [Signature("simple", body, base64.b64decode((layer.annotations or {})[_SIGNATURE], validate=True))]
         except (KeyError, binascii.Error, ValueError):
             raise RejectedError(f"Its annotation {_SIGNATURE} is missing or is not base64.") from None
-    envelope = decode(_BUNDLES, body, "Its bundle").dsse_envelope
+    envelope = decode(_Bundle, body, "Its bundle").dsse_envelope
     if envelope is None or envelope.payload_type != IN_TOTO:
         return []
     return [Signature("bundle", envelope.payload, signature.sig) for signature in envelope.signatures[:8]]

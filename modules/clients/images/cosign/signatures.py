@@ -14,7 +14,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError
 from modules.clients.images.cosign import ed25519ph
 from modules.clients.images.request import Evidence, Signature
-from modules.clients.oci.manifest import read_document
+from modules.clients.oci.documents import read_document
 from modules.clients.oci.model import Index
 from modules.clients.oci.reference import content_digest
 

@@ -5,11 +5,7 @@ layers that contain such a member. Both passes verify the compressed digest, so 
 were checked. The first also verifies the uncompressed one.
 """
 
-import gzip
-import os
 import posixpath
-import stat
-import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
@@ -24,23 +20,14 @@ from modules.clients.images.extraction.decompress import Measured, buffered, unp
 from modules.clients.images.extraction.install import Staged, Staging, sync_directory
 from modules.clients.images.extraction.install_directory import FileOfDirectory, StagedDirectory
 from modules.clients.images.extraction.layers import Node, Place, Tree
-from modules.clients.images.extraction.tar import Read, TarReader
+from modules.clients.images.extraction.tar import TarReader
 from modules.clients.images.request import Limits, PlacedFile, WantedFile
 from modules.clients.linux.resources import disk_free
 from modules.clients.oci import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
+from modules.clients.oci.files import Extent, open_extent
 
 Checkpoint = Callable[[], None]
 """A callback that raises if the caller has been cancelled."""
-
-
-class Extent(msgspec.Struct, frozen=True):
-    """The location of a blob: a whole file, or a byte range within an archive."""
-
-    file: Path
-    offset: int
-    size: int
-    gzipped: bool = False
-    """Whether the file is compressed. The range then refers to its uncompressed content."""
 
 
 class Layer(msgspec.Struct, frozen=True):
@@ -255,34 +242,3 @@ def _opened(
         packed.check(layer.digest)
         if not is_checked:
             plain.check(layer.diff_id)
-
-
-@contextmanager
-def open_extent(extent: Extent) -> Iterator[Read]:
-    """Open a byte range of a regular file. Pipes and devices are rejected, as reading may hang or have side effects."""
-    handle = os.open(extent.file, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-    try:
-        if not stat.S_ISREG(os.fstat(handle).st_mode):
-            raise RejectedError(f"{extent.file} is not a regular file.")
-        with os.fdopen(handle, "rb", closefd=False) as raw:
-            file = gzip.GzipFile(fileobj=raw) if extent.gzipped else raw
-            try:
-                file.seek(extent.offset)
-                yield _piece(file.read, extent.size)
-            except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-                raise RejectedError(f"{extent.file} is damaged: {error}.") from error
-    finally:
-        os.close(handle)
-
-
-def _piece(source: Read, size: int) -> Read:
-    """Return a reader that ends after `size` bytes of the source."""
-    left = size
-
-    def read(count: int) -> bytes:
-        nonlocal left
-        data = source(min(count, left)) if left else b""
-        left -= len(data)
-        return data
-
-    return read

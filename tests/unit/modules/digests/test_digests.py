@@ -17,8 +17,9 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError, UnavailableError
 from beehive.messages.images import Digests, DigestsResult, ListTags, LookUpDigests, NoDigests
 from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
+from modules.clients.oci.reference import parse_repository
 from modules.digests.config import Config
-from modules.digests.manifest import address, repository
+from modules.digests.manifest import address
 from modules.digests.module import DigestsModule
 from modules.rollout import channels
 from modules.rollout.config import Config as RolloutConfig
@@ -129,6 +130,8 @@ async def test_single_manifest_pins_amd64_and_arm64(tmp_path: Path) -> None:
         (reply("200 OK", b"\xff\xfe", content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
         (reply("200 OK", b"[" * 100_000, content_type=INDEX_TYPES[0]), "did not return an image manifest", False),
         (reply("200 OK", b'{"layers": []}', content_type="application/json"),
+         "did not return an image manifest", False),
+        (reply("200 OK", b'{"manifests": [], "layers": []}', content_type=MANIFEST_TYPES[0]),
          "did not return an image manifest", False),
         (reply("200 OK", b'{"manifests": []}', content_type=INDEX_TYPES[0]), "not built for any Linux", False),
         (reply("200 OK", json.dumps({"manifests": [platform(f"a{n}") for n in range(99)]}).encode(),
@@ -298,16 +301,16 @@ async def test_hanging_lookup_does_not_block_others(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("image", "whole"), vector("rule_v1alpha1_image_repo").items())
 def test_repository_is_parsed_as_docker_does(image: str, whole: str) -> None:
     """KubeEdge's lookup also drops the image's registry. Beehive queries the registry that the job names."""
-    assert repository(image) == whole.partition("/")[2]
+    assert parse_repository(image).path == whole.partition("/")[2]
 
 
 @pytest.mark.parametrize(
     ("image", "expected"),
     [("docker.io/busybox:1", "library/busybox"), ("index.docker.io/busybox", "library/busybox"),
-     ("registry-1.docker.io:443/busybox", "library/busybox"), ("docker.io/a/b", "a/b"), ("r.io/busybox", "busybox")],
+     ("registry-1.docker.io/busybox", "library/busybox"), ("docker.io/a/b", "a/b"), ("r.io/busybox", "busybox")],
 )  # fmt: skip
 def test_single_name_on_docker_hub_gets_the_library_prefix(image: str, expected: str) -> None:
-    assert repository(image) == expected
+    assert parse_repository(image).path == expected
 
 
 @pytest.mark.parametrize(

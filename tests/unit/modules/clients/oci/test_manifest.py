@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 from beehive.errors import RejectedError
 from modules.clients.images.request import Limits
 from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES
-from modules.clients.oci.manifest import acceptable, architecture_of, can_run, choose, read_document
+from modules.clients.oci.documents import read_document
+from modules.clients.oci.manifest import acceptable, architecture_of, can_run, choose
 from modules.clients.oci.model import Descriptor, Index, PartialPlatform, Platform
 
 

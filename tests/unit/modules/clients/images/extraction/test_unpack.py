@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
-from modules.clients.images.extraction.unpack import Extent, Layer, extract
+from modules.clients.images.extraction.unpack import Layer, extract
 from modules.clients.images.request import Limits
+from modules.clients.oci.files import Extent
 from tests.support.upgrader.image_builder import KEADM, file, packed, program, tar, tree, wanted
 
 PLAIN = tar(file(KEADM.lstrip("/"), program()))
