@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api.objects import noderebootpolicy
 from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.nodeupgradejob import LabelSelector, NodeUpgradeJob
@@ -14,7 +15,7 @@ from beehive.api.values import window_spelling
 from beehive.api.values.version import image_tag
 from beehive.errors import RejectedError
 from beehive_cli.job.errors import problems_text
-from beehive_cli.job.manifests import policy_jobs, read, validate_text, with_version_hint
+from beehive_cli.job.manifests import read, with_version_hint
 from modules.admission.validation import job_problems
 
 Manifest = dict[str, Any]
@@ -51,10 +52,7 @@ def from_text(text: str, source: str, *, with_policies: bool = False) -> tuple[l
     """Return the jobs in a YAML or JSON text, and notes about what was skipped. Raise RejectedError if any is
     invalid. With `with_policies`, each reboot policy counts as one job.
     """
-    validation, jobs = read(text)
-    if with_policies and (whole := validate_text(text)).policies:
-        validation = whole
-        jobs += () if whole.problems else policy_jobs(text)
+    validation, jobs = read(text, (noderebootpolicy.KIND,) if with_policies else ())
     if validation.problems:
         problems = (f"* {problem.describe()}" for problem in validation.problems)
         raise RejectedError("\n".join((f"{source} is invalid:", *problems)))

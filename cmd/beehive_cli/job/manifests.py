@@ -7,7 +7,8 @@ A manifest is checked in two steps. Its *shape* is its fields and their types, w
 
 import difflib
 import re
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -26,6 +27,7 @@ from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.v1alpha1 import objects as v1alpha1
 from beehive.api.v1alpha1.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.validation import policy_rules
+from beehive.api.validation.field_errors import FieldError
 from beehive.api.validation.job_rules import kubeedge_problems
 from beehive.api.validation.rollout_rules import rollout_warnings
 from beehive.api.validation.warnings import spec_warnings
@@ -40,11 +42,12 @@ _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
     **{kind.name: {kind.api_version: spec_struct(kind)} for kind in KINDS.values()},
     KIND: {V1ALPHA2: NodeUpgradeJobSpec, V1ALPHA1: v1alpha1.JobSpec},
     PULLS.name: dict.fromkeys((V1ALPHA2, V1ALPHA1), spec_struct(PULLS)),
+    noderollout.KIND: {noderollout.API_VERSION: NodeRolloutSpec},
+    noderebootpolicy.KIND: {noderollout.API_VERSION: RebootPolicySpec},
 }
 """The Struct of the spec, by kind and API version."""
-_OWNER_SPECS = {noderollout.KIND: NodeRolloutSpec, noderebootpolicy.KIND: RebootPolicySpec}
-"""The Struct of the spec of each kind that creates jobs."""
-_KIND_NAMES = (*KINDS, *_OWNER_SPECS)
+_OWNERS = (noderollout.KIND, noderebootpolicy.KIND)
+_KIND_NAMES = tuple(_SPECS)
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
 _TOP_FIELDS = ("apiVersion", "kind", "metadata", "spec", "status")
 _MAX_DIGITS = 18
@@ -97,75 +100,71 @@ class Validation(NamedTuple):
 
 
 def validate_text(text: str) -> Validation:
-    """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists.
+    """Validate a YAML or JSON text, which may contain jobs, rollouts and policies in several documents and Lists."""
+    return read(text, _OWNERS)[0]
 
-    `read` validates the jobs and skips everything else. The owners are validated here, and the two results are
-    combined.
+
+def read(text: str, owners: Collection[str] = ()) -> tuple[Validation, list[dict[str, Any]]]:
+    """Validate the jobs in a text, and its objects of the kinds in `owners`. Everything else is skipped.
+
+    If there are no problems, also return the jobs in the current API version. A reboot policy counts as one job.
     """
-    of_jobs, _ = read(text)
-    try:
-        items = [item for document in documents.parse(text, strict=True) for item in _items(document)]
-    except documents.DocumentError:
-        return of_jobs
-    owners = [item for item in items if _other_kind(item) in _OWNER_SPECS]
-    if not owners and not of_jobs.jobs:
-        return of_jobs._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
-    if not owners:
-        return of_jobs
-
-    problems: list[Problem] = []
-    warnings = list(of_jobs.warnings)
-    for owner in owners:
-        own_problems, own_warnings = _validate_owner(owner)
-        problems += own_problems
-        warnings += own_warnings
-    job_problems = of_jobs.problems if of_jobs.jobs else ()  # Otherwise its only problem is that it has no job.
-    kinds = [_other_kind(item) for item in owners]
-    return Validation(
-        jobs=of_jobs.jobs,
-        problems=(*job_problems, *_with_paste_advice(problems, text)),
-        skipped=_list_skipped([item for item in items if item not in owners]),
-        warnings=tuple(warnings),
-        rollouts=kinds.count(noderollout.KIND),
-        policies=kinds.count(noderebootpolicy.KIND),
-    )
-
-
-def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
-    """Validate a text. If it has no problems, also return its jobs, converted to the current API version."""
     try:
         items = [item for document in documents.parse(text, strict=True) for item in _items(document)]
     except documents.DocumentError as error:
         return Validation(0, (Problem(error.line, "", str(error)),)), []
-    jobs = [item for item in items if not _other_kind(item)]
-    skipped = _list_skipped(items)
-    job_problems = [problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line"))]
-    problems = _with_paste_advice(job_problems, text)
-    if problems or not jobs:
-        return Validation(len(jobs), problems or (Problem(0, "", "it contains no job"),), skipped), []
-    manifests = [_current(_plain(job)) for job in jobs]
-    manifests = [manifest | {"spec": window_spelling.in_spec(manifest["spec"])} for manifest in manifests]
-    specs = (decode_spec(KINDS[manifest["kind"]], manifest["spec"]) for manifest in manifests)
-    warnings = tuple(
-        Problem(_line(job), "", f"warning: {text}")
-        for job, spec in zip(jobs, specs, strict=True)
-        for text in (*spec_warnings(spec), *selector_warnings(spec, None))
-    )
-    return Validation(len(jobs), (), skipped, warnings), manifests
-
-
-def policy_jobs(text: str) -> list[dict[str, Any]]:
-    """Return, for each reboot policy in a valid text, one job with its template and its selector."""
-    items = (item for document in documents.parse(text) for item in _items(document))
+    problems: list[Problem] = []
+    warnings: list[Problem] = []
+    skipped = []
     jobs = []
-    for policy in (_without_nulls(_plain(item)) for item in items if _other_kind(item) == noderebootpolicy.KIND):
-        template = {"failureTolerate": noderebootpolicy.DEFAULT_TOLERANCE, **policy["spec"].get("template", {})}
-        spec = window_spelling.in_spec(template) | {"labelSelector": policy["spec"]["selector"], "ifRequired": True}
-        if policy["spec"].get("renewCertificates"):
-            spec["renewCertificates"] = True
-        metadata = {"name": policy["metadata"]["name"]}
-        jobs.append({"apiVersion": REBOOTS.api_version, "kind": REBOOTS.name, "metadata": metadata, "spec": spec})
-    return jobs
+    counts: Counter[str] = Counter()
+    for item in items:
+        other_kind = _other_kind(item)
+        if other_kind and other_kind not in owners:
+            skipped.append(Problem(_line(item), "", f"skipped a {printable(other_kind)}; apply it with kubectl"))
+            continue
+        counts[other_kind] += 1
+        if own_problems := sorted(_item_problems(item), key=attrgetter("line")):
+            problems += own_problems
+            continue
+        job, own_warnings = _read_valid(item)
+        jobs += [job] if job else []
+        warnings += (Problem(_line(item), "", f"warning: {warning}") for warning in own_warnings)
+    if not counts:
+        problems = [Problem(0, "", f"it contains no {'job or rollout' if noderollout.KIND in owners else 'job'}")]
+    result = Validation(
+        jobs=counts[""],
+        problems=_with_paste_advice(problems, text),
+        skipped=tuple(skipped),
+        warnings=tuple(warnings),
+        rollouts=counts[noderollout.KIND],
+        policies=counts[noderebootpolicy.KIND],
+    )
+    return result, [] if problems else jobs
+
+
+def _read_valid(node: Node) -> tuple[dict[str, Any] | None, Sequence[str]]:
+    """Return the job that a valid object is or stands for, and its warnings. A rollout has no such job."""
+    item = _plain(node)
+    if item["kind"] in KINDS:
+        job = _current(item)
+        job["spec"] = window_spelling.in_spec(job["spec"])
+        spec = decode_spec(KINDS[job["kind"]], job["spec"])
+        return job, (*spec_warnings(spec), *selector_warnings(spec, None))
+    fields = _without_nulls(item["spec"])
+    if item["kind"] == noderollout.KIND:
+        return None, rollout_warnings(msgspec.convert(fields, NodeRolloutSpec))
+    warnings = policy_rules.policy_warnings(msgspec.convert(fields, RebootPolicySpec))
+    return _job_of_policy(item["metadata"]["name"], fields), warnings
+
+
+def _job_of_policy(name: str, policy: dict[str, Any]) -> dict[str, Any]:
+    """Return one job with the template and the selector in this spec of a reboot policy."""
+    template = {"failureTolerate": noderebootpolicy.DEFAULT_TOLERANCE, **policy.get("template", {})}
+    spec = window_spelling.in_spec(template) | {"labelSelector": policy["selector"], "ifRequired": True}
+    if policy.get("renewCertificates"):
+        spec["renewCertificates"] = True
+    return {"apiVersion": REBOOTS.api_version, "kind": REBOOTS.name, "metadata": {"name": name}, "spec": spec}
 
 
 def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...]:
@@ -186,52 +185,6 @@ def _current(job: dict[str, Any]) -> dict[str, Any]:
     return converted(job, V1ALPHA2) if job["apiVersion"] == V1ALPHA1 else job
 
 
-def _list_skipped(items: list[Node]) -> tuple[Problem, ...]:
-    kinds = ((item, _other_kind(item)) for item in items)
-    return tuple(
-        Problem(_line(item), "", f"skipped a {printable(kind)}; apply it with kubectl") for item, kind in kinds if kind
-    )
-
-
-def _validate_owner(node: Node) -> tuple[list[Problem], list[Problem]]:
-    """Return the problems and the warnings of a rollout or a reboot policy."""
-    children = dict(_children(node))
-    name = _text(dict(_children(children.get("metadata"))).get("name"))
-    if problems := sorted(_owner_shape(node, name)):
-        return problems, []
-    fields = _without_nulls(_plain(children["spec"]))
-    if _other_kind(node) == noderollout.KIND:
-        rollout = msgspec.convert(fields, NodeRolloutSpec)
-        errors = validation.rollout_problems(name, rollout)
-        warnings = [] if errors else rollout_warnings(rollout)
-    else:
-        policy = msgspec.convert(fields, RebootPolicySpec)
-        errors = policy_rules.manifest_problems(name, policy) or validation.policy_problems(policy)
-        warnings = [] if errors else policy_rules.policy_warnings(policy)
-    problems = sorted(Problem(_line_of(node, error.path), error.path, error.detail) for error in errors)
-    return problems, [Problem(_line(node), "", f"warning: {text}") for text in warnings]
-
-
-def _owner_shape(node: Node, name: str) -> Iterator[Problem]:
-    """Yield the problems in the structure of a rollout or a reboot policy."""
-    children = dict(_children(node))
-    kind = _other_kind(node)
-    yield from _unknown(node, _TOP_FIELDS, "")
-    yield from _duplicates(node, "")
-    if _text(children.get("apiVersion")) != noderollout.API_VERSION:
-        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}")
-    for field, struct in (("metadata", _Metadata), ("spec", _OWNER_SPECS[kind])):
-        if field in children:
-            yield from _shape(children[field], shapes.type_info(struct), field)
-        else:
-            yield Problem(_line(node), field, "it is missing")
-    if not name and "metadata" in children:
-        yield Problem(_line(children["metadata"]), "metadata.name", "it is missing")
-    template = dict(_children(children.get("spec"))).get("template")
-    if kind == noderebootpolicy.KIND and isinstance(template, yaml.MappingNode):  # Its Struct allows any fields.
-        yield from _shape(template, shapes.type_info(spec_struct(REBOOTS)), "spec.template")
-
-
 def _without_nulls(value: Any) -> Any:
     """Return the value without its empty fields, which the API server drops."""
     if isinstance(value, dict):
@@ -248,7 +201,7 @@ def _other_kind(node: Node) -> str:
     children = dict(_children(node))
     kind = _text(children.get("kind"))
     is_foreign = "apiVersion" in children and not _nearest_kind(kind, 0.8)
-    return kind if is_foreign or kind in _OWNER_SPECS else ""
+    return kind if is_foreign or kind in _OWNERS else ""
 
 
 def _nearest_kind(kind: str, cutoff: float) -> str | None:
@@ -265,11 +218,11 @@ def _items(node: Node) -> list[Node]:
     return list(items.value) if is_list and items is not None else [node]
 
 
-def _validate_item(node: Node) -> Iterator[Problem]:
-    """Yield the problems of one job: its kind, its API version, its shape and then its rules."""
+def _item_problems(node: Node) -> Iterator[Problem]:
+    """Yield the problems of one object: its kind, its API version, its shape and then its rules."""
     children = dict(_children(node))
     kind_name = _text(children.get("kind"))
-    if kind_name not in KINDS:
+    if kind_name not in _SPECS:
         wanted = _nearest_kind(kind_name, 0.7) or f"{', '.join(_KIND_NAMES[:-1])} or {_KIND_NAMES[-1]}"
         yield Problem(
             _line(children.get("kind", node)), "kind", f"expected {wanted}, found {printable(kind_name) or 'none'}"
@@ -280,22 +233,29 @@ def _validate_item(node: Node) -> Iterator[Problem]:
     if spec_type is None:
         yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {' or '.join(_SPECS[kind_name])}")
         return
-    yield from _unknown(node, _TOP_FIELDS, "")
-    yield from _duplicates(node, "")
+    around_spec = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
     if "metadata" in children:
-        yield from _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
-    yield from _metadata(children.get("metadata", node))
+        around_spec += _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
+    around_spec += _name_problems(children.get("metadata", node), kind_name)
+    yield from around_spec
     if "spec" not in children:
-        yield Problem(_line(node), "spec", f"it is missing; it must say what to {KINDS[kind_name].verb}")
+        advice = f"; it must say what to {KINDS[kind_name].verb}" if kind_name in KINDS else ""
+        yield Problem(_line(node), "spec", f"it is missing{advice}")
         return
     shape = list(_shape(children["spec"], shapes.type_info(spec_type), "spec"))
+    template = dict(_children(children["spec"])).get("template")
+    if spec_type is RebootPolicySpec and isinstance(template, yaml.MappingNode):  # Its Struct allows any fields.
+        shape += _shape(template, shapes.type_info(spec_struct(REBOOTS)), "spec.template")
     yield from shape
-    # An upgrade's rules can be applied without its malformed fields. Those of the other kinds cannot.
-    is_upgrade = not KINDS[kind_name].work
-    if is_upgrade or not shape:
-        yield from _rule_problems(
-            node, KINDS[kind_name], version, frozenset(_field_of(problem.path) for problem in shape)
-        )
+
+    if kind_name in _OWNERS:
+        name = _text(dict(_children(children.get("metadata"))).get("name"))
+        errors: Iterable[FieldError] = () if around_spec or shape else _owner_errors(kind_name, name, children["spec"])
+    elif kind_name == KIND or not shape:  # Only an upgrade's rules can be applied without its malformed fields.
+        errors = _job_errors(node, KINDS[kind_name], version, frozenset(_field_of(problem.path) for problem in shape))
+    else:
+        return
+    yield from (Problem(_line_of(node, error.path), error.path, error.detail) for error in errors)
 
 
 def _field_of(path: str) -> str:
@@ -303,13 +263,14 @@ def _field_of(path: str) -> str:
     return path.removeprefix("spec").lstrip(".").partition(".")[0].partition("[")[0]
 
 
-def _metadata(node: Node) -> Iterator[Problem]:
+def _name_problems(node: Node, kind: str) -> Iterator[Problem]:
+    """Check the name in this metadata. An owner cannot have a generated name, and its rules check the rest."""
     children = dict(_children(node))
     name = _text(children.get("name"))
-    stem = _text(children.get("generateName"))
-    if not name and not stem:
+    is_generated = kind in KINDS and _text(children.get("generateName"))
+    if not name and not is_generated:
         yield Problem(_line(node), "metadata.name", "it is missing")
-    elif name and not is_text(name, limits.SUBDOMAIN, limits.MAX_JOB_NAME_LENGTH):
+    elif name and kind in KINDS and not is_text(name, limits.SUBDOMAIN, limits.MAX_JOB_NAME_LENGTH):
         text = (
             f'"{printable(name)}" is not a valid job name; write up to '
             f"{limits.MAX_JOB_NAME_LENGTH} of a-z, 0-9, - and ."
@@ -431,7 +392,15 @@ def _duplicates(node: Node, path: str) -> Iterator[Problem]:
 # ---- validation rules -----------------------------------------------------------------------------------------------
 
 
-def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[str]) -> Iterator[Problem]:
+def _owner_errors(kind: str, name: str, spec: Node) -> list[FieldError]:
+    fields = _without_nulls(_plain(spec))
+    if kind == noderollout.KIND:
+        return validation.rollout_problems(name, msgspec.convert(fields, NodeRolloutSpec))
+    policy = msgspec.convert(fields, RebootPolicySpec)
+    return policy_rules.manifest_problems(name, policy) or validation.policy_problems(policy)
+
+
+def _job_errors(node: Node, kind: JobKind, version: str, without: frozenset[str]) -> Iterator[FieldError]:
     """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid.
 
     An empty string in `without` stands for the spec itself. No rule is applied then, and none without the required
@@ -446,7 +415,7 @@ def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[s
     try:
         current = _current(plain)
     except RejectedError as problem:
-        yield Problem(_line(node), "metadata.annotations", problem.reason)
+        yield FieldError("metadata.annotations", problem.reason)
         return
     spec = {name: value for name, value in current["spec"].items() if value is not None}
     decoded = decode_spec(kind, spec)
@@ -457,7 +426,7 @@ def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[s
     for error in validation.job_problems(decoded, metadata):
         if error.path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        yield Problem(_line_of(node, error.path), error.path, with_version_hint(error.detail, decoded))
+        yield FieldError(error.path, with_version_hint(error.detail, decoded))
 
 
 def with_version_hint(problem: str, spec: NodeUpgradeJobSpec) -> str:
