@@ -8,7 +8,7 @@ import anyio.to_thread
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images.extraction.decompress import Measured
 from modules.clients.images.request import Limits
-from modules.clients.oci.files import DirectoryFiles, Extent, Files, open_extent
+from modules.clients.oci.files import DirectoryFiles, Extent, Files, open_extent, read_all
 from modules.clients.oci.layout import NAMES, Layout, blob_name
 from modules.clients.oci.model import Descriptor, Listing
 from modules.clients.oci.reference import Repository
@@ -31,6 +31,7 @@ class LayoutImages:
         self.keeps_digests = True
         self._files = files
         self._repository = repository
+        self._limits = limits
         self._layout = Layout(name, files, Listing[Descriptor], limits.document)
 
     async def document(self, reference: str) -> tuple[bytes, str]:
@@ -48,8 +49,8 @@ class LayoutImages:
         return await anyio.to_thread.run_sync(self._layer, blob)
 
     def _document(self, reference: str) -> tuple[bytes, str]:
-        if reference.startswith("sha256:"):
-            return self._layout.read(reference), ""
+        if reference.startswith("sha256:"):  # The caller verifies it, and knows who has named that digest.
+            return read_all(self._files.find(blob_name(reference)), self._limits.document), ""
         entry = self._entry(reference)
         return self._small(entry), entry.media_type
 

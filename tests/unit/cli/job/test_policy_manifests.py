@@ -3,6 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
+from beehive_cli.job.build import from_text
 from beehive_cli.job.manifests import validate_text
 from beehive_cli.job.validate import validate
 from tests.support.manual.guides import titled
@@ -13,6 +14,15 @@ POLICY = titled("reboots.md", "reboots.yaml")
 def test_guides_policy_is_valid():
     result = CliRunner().invoke(validate, ["-"], input=POLICY)
     assert (result.exit_code, result.output) == (0, "-: 1 reboot policy is valid\n")
+
+
+def test_plan_takes_a_policy_as_a_job_and_skips_a_rollout_beside_it():
+    rollout = "apiVersion: beehive.kubeedge.io/v1alpha1\nkind: NodeRollout\n"
+
+    jobs, notes = from_text(f"{rollout}---\n{POLICY}", "file", with_policies=True)
+
+    assert [(job["kind"], job["spec"]["ifRequired"]) for job in jobs] == [("NodeRebootJob", True)]
+    assert notes == ["file: line 1: skipped a NodeRollout; apply it with kubectl"]
 
 
 @pytest.mark.parametrize(

@@ -95,6 +95,16 @@ async def looked_up(
         return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"), 90)
 
 
+async def test_malformed_repository_is_refused_without_a_request() -> None:
+    request = LookUpDigests(host="127.0.0.1:9", token="", image="k/a..b", version="v1.2.3")
+
+    async with alone(DigestsModule(Config(hosts=(request.host,)))) as peers:
+        result = await peers.ask(request)
+
+    assert isinstance(result, NoDigests)
+    assert "is not the name of an image" in result.reason
+
+
 async def test_index_pins_each_linux_platform(tmp_path: Path) -> None:
     registry = Registry(reply("200 OK", INDEX, content_type=INDEX_TYPES[0], docker_content_digest=sha(INDEX)))
     async with registry.running() as host:

@@ -1,5 +1,7 @@
 """A job's tag is looked up in the mirror's layout before any registry."""
 
+import os
+
 from beehive.config import Source, load
 from beehive.messages.images import Digests, LookUpDigests
 from modules.digests.config import Config, with_mirror_layout
@@ -24,3 +26,12 @@ async def test_layout_answers_without_an_allowed_registry(tmp_path):
         assert "does not have its digest" in (await look_up("registry.example/k3s")).reason
         (tmp_path / "index.json").write_text("{")
         assert (await look_up("registry.example/k3s")).may_pass
+
+
+async def test_pipe_in_the_layout_does_not_block_the_lookup(tmp_path):
+    os.mkfifo(tmp_path / "index.json")
+
+    async with alone(DigestsModule(Config(layout=str(tmp_path)))) as peers:
+        result = await peers.ask(LookUpDigests(host="r.example", token="", image="r.example/k3s", version="v1.2.3"))
+
+    assert "is not a regular file" in result.reason

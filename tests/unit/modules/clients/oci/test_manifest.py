@@ -1,5 +1,7 @@
 """Tests selecting a platform's manifest from an index, and validating documents against their media types."""
 
+import json
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -7,7 +9,7 @@ from hypothesis import strategies as st
 from beehive.errors import RejectedError
 from modules.clients.images.request import Limits
 from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES
-from modules.clients.oci.documents import read_document
+from modules.clients.oci.documents import parse, read_document
 from modules.clients.oci.manifest import acceptable, architecture_of, can_run, choose
 from modules.clients.oci.model import Descriptor, Index, PartialPlatform, Platform
 
@@ -97,6 +99,23 @@ def test_mismatched_media_type_is_rejected(declared: str) -> None:
     body = f'{{"manifests": [], "mediaType": "{declared}"}}'.encode()
     with pytest.raises(RejectedError, match="not what its media type says"):
         read_document(body)
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [({"manifests": []}, "or both at once"), ({"mediaType": INDEX_TYPES[0]}, "not what its media type says")],
+)
+def test_mirror_refuses_what_clients_could_read_differently(fields: dict[str, object], cause: str) -> None:
+    manifest = {"layers": [{"digest": f"sha256:{'0' * 64}", "size": 1}]}
+
+    with pytest.raises(RejectedError, match=cause):
+        parse(json.dumps(manifest | fields).encode(), "its layout")
+
+
+def test_mirror_passes_on_an_artifact_without_layers() -> None:
+    digest = f"sha256:{'0' * 64}"
+
+    assert parse(json.dumps({"config": {"digest": digest, "size": 2}}).encode(), "its layout").blobs == {digest: 2}
 
 
 @given(st.binary(max_size=60) | st.sampled_from([b"{}", b"null", b"[]", b'{"layers": null}', b'{"manifests": [{}]}']))
