@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.compat.released import PREVIOUS, RELEASES, Released
+from tests.compat.released import FIRST, PREVIOUS, RELEASES, Released
 from tests.support.fakes.cut_disk import read
 from tests.support.upgrader.broker import put
 
@@ -34,13 +34,14 @@ def in_both_directions(releases):
 
 @pytest.fixture(scope="module")
 def earlier(request, tmp_path_factory):
-    return Released(request.param, tmp_path_factory.mktemp("released")).python
+    return Released(request.param, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture
-def keadm(tmp_path):
+def keadm(tmp_path, earlier):
     target = {"executable": "/bin/app", "service": "app", "format": "any", "config": "/app/conf", "database": "/app/db"}
-    target["files"] = ["/app/extra"]
+    if earlier.release != FIRST:
+        target["files"] = ["/app/extra"]
     upgrader = {"root": str(tmp_path), "serviceManager": "process", "soak": "0s", "target": target}
     settings = put(tmp_path / "edge.yaml", json.dumps({"upgrader": upgrader}))
     put(tmp_path / "bin/app", PROGRAM).chmod(0o755)
@@ -58,12 +59,12 @@ def keadm(tmp_path):
 
 @in_both_directions(RELEASES)
 def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
-    saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
+    saver, restorer = (TODAY, earlier.python) if is_saved_today else (earlier.python, TODAY)
     put(tmp_path / "app/db", "old")
     put(tmp_path / "app/extra", "old")
     before = read(tmp_path / "app")
     assert "v1.0.0" in keadm(saver, "backup")
-    for name in ("conf", "db", "extra"):
+    for name in ("conf", "db") if earlier.release == FIRST else ("conf", "db", "extra"):
         put(tmp_path / "app" / name, "new").chmod(0o666)
     output = keadm(restorer, "rollback")
     assert read(tmp_path / "app") == before, output
@@ -71,7 +72,7 @@ def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier
 
 @in_both_directions(WITH_DIRECTORIES)
 def test_directory_is_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
-    saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
+    saver, restorer = (TODAY, earlier.python) if is_saved_today else (earlier.python, TODAY)
     put(tmp_path / "app/db/queue", "old")
     before = read(tmp_path / "app")
     assert "v1.0.0" in keadm(saver, "backup")
@@ -84,6 +85,6 @@ def test_directory_is_restored_by_the_other_release(tmp_path, keadm, earlier, is
 @pytest.mark.parametrize("earlier", newest_by_default(WITHOUT_DIRECTORIES), indirect=True, ids=str)
 def test_directory_is_never_taken_for_absent(tmp_path, keadm, earlier):
     queue = put(tmp_path / "app/db/queue", "messages")
-    keadm(earlier, "backup")
+    keadm(earlier.python, "backup")
     assert "not in the backup, so not restored: /app/db" in keadm(TODAY, "rollback")
     assert queue.read_text() == "messages"
