@@ -7,7 +7,6 @@ import re
 from collections.abc import Sequence
 from functools import cache
 from typing import Any
-from zoneinfo import available_timezones
 
 from beehive.api.values import limits
 
@@ -17,6 +16,8 @@ _NUMBERS = {name.lower(): number for number, name in enumerate(limits.DAYS)}
 @cache
 def zone_names() -> frozenset[str]:
     """Return the IANA time zone names. `localtime` is left out, because it differs between machines."""
+    from zoneinfo import available_timezones  # noqa: PLC0415 - only a job with a time zone needs it
+
     return frozenset(available_timezones() - {"localtime"})
 
 
