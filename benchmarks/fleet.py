@@ -17,7 +17,7 @@ from beehive.api.nodes.installed_release import Installation
 from beehive.api.nodes.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.nodes.node import EDGE_LABEL, HISTORY
 from beehive.messages.tasks import FEATURES
-from tests.support.fakes.jobs import NEW, OLD
+from tests.support.fakes.jobs import AGENT, NEW, OLD
 from tests.support.fleets.scripted_agents import RolloutEnvironment
 
 HEALTHY, OFFLINE, FLAPPING, FAILING = "healthy", "offline", "flapping", "failing"
@@ -61,7 +61,7 @@ def inventory(host: Host, version: str, ca_digest: str, installation: Installati
     """Return what the host's agent reports while the host runs this version and trusts this CA."""
     backups = ("v1.20.0",) if version == host.version else (host.version, "v1.20.0")
     return Inventory(
-        agent_version="v0.4.0",
+        agent_version=AGENT,
         architecture=host.architecture,
         os="Debian GNU/Linux 12 (bookworm)",
         capabilities=FEATURES,

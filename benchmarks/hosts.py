@@ -87,10 +87,6 @@ class Hosts(Edges):
             raise UnavailableError("the host's network is down")
         return await super()._dial(node, server)
 
-    async def _speak(self, node: str, link: Uplink) -> None:
-        await self._send_inventory(node)
-        await super()._speak(node, link)
-
     async def _take_steps(self, node: str, about: dict[str, Any], version: str) -> None:
         await super()._take_steps(
             node, about, fleet.host_named(node).version if node in self.settings.failing else version

@@ -23,6 +23,7 @@ from beehive.api.values.limits import MAX_NODES
 from beehive_cli.job.client import JOBS, NODES
 from beehive_demo.children import COMMAND
 from benchmarks.measure import Goal, ratio, spread, table, write
+from tests.support.fakes.jobs import AGENT
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL, build
 
@@ -38,7 +39,7 @@ _TARGETS = (TargetInfo(name="edgecore", version="v1.23.1", shown_by_node=True), 
 def a_node(number: int) -> dict[str, Any]:
     """Return a Node as its kubelet and the cloud leave it."""
     inventory = Inventory(
-        agent_version="v0.2.0", architecture="amd64", os="Debian GNU/Linux 12 (bookworm)", targets=_TARGETS,
+        agent_version=AGENT, architecture="amd64", os="Debian GNU/Linux 12 (bookworm)", targets=_TARGETS,
         default_target="edgecore", trusted_cas=("0" * 64,), certificate_ends=f"2028-01-01T00:{number % 60:02}:00Z",
     )  # fmt: skip
     kinds = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready", AGENT_CONNECTED)

@@ -5557,8 +5557,7 @@ spec:
                     type: string
                   rollBackKeepingData:
                     description: Whether the nodes are returned without the backups'
-                      data. rollBack is then false, so that releases up to 0.5.0 return
-                      none.
+                      data. rollBack is then false.
                     type: boolean
                     default: false
                 required:
@@ -5641,7 +5640,7 @@ spec:
                       type: string
                     notObserved:
                       description: What its soak could not observe, such as the target's
-                        health on nodes with older agents.
+                        health on nodes without an agent.
                       type: string
                     askedTime:
                       description: Since when it waits for answers of its hosts after
@@ -5663,8 +5662,8 @@ spec:
                             description: The name of the node.
                             type: string
                           seconds:
-                            description: For how long it had soaked at its last answer,
-                              or with an agent of 0.6.0 before its last interruption.
+                            description: Not used any more, like since, shutdowns,
+                              silences and wasSilent. The agent counts these itself.
                             type: integer
                             default: 0
                           proved:
@@ -5676,22 +5675,18 @@ spec:
                               history does not predict, until it has made up for them.
                             type: string
                           since:
-                            description: With an agent of 0.6.0, since when it soaks
-                              again, in RFC 3339, UTC. It is not set while the host
-                              is away or its service is down.
+                            description: Not used any more.
                             type: string
                           shutdowns:
-                            description: With such an agent, how many shutdowns the
-                              cloud has seen.
+                            description: Not used any more.
                             type: integer
                             default: 0
                           silences:
-                            description: With such an agent, how often the host has
-                              fallen silent without a shutdown.
+                            description: Not used any more.
                             type: integer
                             default: 0
                           wasSilent:
-                            description: Whether a cloud of 0.6.0 has seen that too.
+                            description: Not used any more.
                             type: boolean
                             default: false
                           failedAt:
@@ -5726,9 +5721,7 @@ spec:
                         required:
                         - stamp
                     observedTime:
-                      description: A recent time at which the cloud observed its hosts
-                        with agents of 0.6.0, in RFC 3339, UTC. A new leader does
-                        not count the time since then as soaked.
+                      description: Not used any more.
                       type: string
                     promotedTime:
                       description: When `beehive rollout promote` ended its soak,
@@ -6895,9 +6888,8 @@ spec:
                 type: boolean
               rollbackKeepingData:
                 description: Like rollback, but each host leaves its target's database
-                  and files as they are. Releases up to 0.5.0 ignore this field, so
-                  with allowDowngrade they download spec.version, which keeps the
-                  data too. `beehive job rollback --keep-data` creates such a job.
+                  and files as they are. `beehive job rollback --keep-data` creates
+                  such a job.
                 type: object
                 properties:
                   job:

@@ -19,11 +19,11 @@ class NodeOnline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-onl
     legacy: bool = False
     """Whether the node is an upstream EdgeCore, which is sent one `Check` per attempt and nothing else."""
     features: tuple[str, ...] = ()
-    """What the agent understands beyond the first release's protocol. See `tasks.FEATURES`."""
+    """What the agent has announced of `tasks.FEATURES`."""
     duplicate: bool = False
     """Whether two hosts have recently been connected with this node's identity. Neither may be upgraded."""
     identity: Identity | None = None
-    """That of the session's certificate. A separate hub up to 0.8.0 reports none."""
+    """That of the session's certificate."""
     is_contested: bool = False
     """Whether an earlier box of this name may be connected too, so that `identity` does not end it yet."""
 

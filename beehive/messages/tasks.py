@@ -9,40 +9,31 @@ from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.nodes.installed_release import Installation
 from beehive.api.objects.kind_specs import Work
-from beehive.api.objects.kinds import OPTIONAL_KINDS, kind_of_work
 from beehive.api.objects.nodeupgradejob import ActionResult, Build, ImageResult
 from beehive.api.objects.remarks.codes import Remark
-from beehive.api.values.version import is_any_version, is_version
 from beehive.message import Command
 from beehive.messages.logins import RegistryLogin
 
 LEGACY_ATTEMPT = -1
 """The attempt number in the tasks and reports of KubeEdge's own programs, which have no attempts."""
-ROLLBACK_FEATURE = "rollback"
-"""The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
 TARGETS_FEATURE = "targets"
-"""The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
-PREFETCH_FEATURE = "prefetch"
-"""The feature of an agent that understands `PrefetchTask`."""
-REBOOT_QUERY_FEATURE = "reboot-query"
-"""The feature of an agent that answers the `PrefetchTask` of a reboot with whether it needs one."""
-VERSIONS_FEATURE = "two-or-four-number-versions"
-"""The feature of an agent that can install a version such as `v2.90` or `v1.9.789.46`."""
-KEEP_DATA_FEATURE = "rollback-keeping-data"
-"""The feature of an agent that understands `TaskSpec.rollback_keeping_data`."""
-STOP_LEASE_FEATURE = "stop-lease"
-"""The feature of an agent that understands `TaskSpec.stop_lease_wait` and `StopLease`."""
+"""The feature of an agent that reports an inventory, and of a hub that accepts one."""
 FEATURES = (
-    ROLLBACK_FEATURE,
+    "rollback",
     TARGETS_FEATURE,
-    PREFETCH_FEATURE,
-    *(kind.feature for kind in OPTIONAL_KINDS),
-    REBOOT_QUERY_FEATURE,
-    VERSIONS_FEATURE,
-    KEEP_DATA_FEATURE,
-    STOP_LEASE_FEATURE,
+    "prefetch",
+    "pull",
+    "config",
+    "reboot",
+    "reboot-query",
+    "two-or-four-number-versions",
+    "rollback-keeping-data",
+    "stop-lease",
 )
-"""The features that this release's agent and hub announce to each other when they connect."""
+"""What an agent and a hub announce to each other when they connect. A cloud of the previous release decides by it.
+
+The list gets no new entries, because `modules.rules.agent_versions` decides by the agent's version.
+"""
 MIRROR_FEATURE = "mirror"
 """The feature that a hub also announces while it serves images on its HTTPS port."""
 
@@ -72,8 +63,7 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     work: Work | None = None
     """What a task that is not an upgrade does. `version` and `image` are then empty."""
     rollback_keeping_data: bool = False
-    """Like `rollback`, but the host keeps its data. `rollback` is then false, so that whoever drops this field sees a
-    downgrade, which keeps the data too."""
+    """Like `rollback`, but the host keeps its data. `rollback` is then false."""
     has_offered_digests: bool = False
     """Whether `digests` are those of a followed release, and not a user's. A host that needs no image ignores them."""
     minimum_version: str = ""
@@ -86,24 +76,13 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
         """Whether the task is a rollback of either kind."""
         return self.rollback or self.rollback_keeping_data
 
+    @property
+    def is_plain_upgrade(self) -> bool:
+        """Whether the task upgrades the default target from an image, which is all that KubeEdge's EdgeCore can do."""
+        return not (self.target or self.work or self.from_backup)
+
     def build_for(self, architecture: str) -> Build | None:
         return next((build for build in self.builds if build.architecture == architecture), None)
-
-
-def required_features(spec: TaskSpec) -> tuple[str, ...]:
-    """Return the features that an agent needs for this task. An agent ignores the fields that it does not know.
-
-    Every new field of `TaskSpec` needs a feature here, unless ignoring it is harmless.
-    """
-    needs = (
-        (ROLLBACK_FEATURE, spec.rollback),
-        (KEEP_DATA_FEATURE, spec.rollback_keeping_data),
-        (STOP_LEASE_FEATURE, spec.stop_lease_wait),
-        (TARGETS_FEATURE, spec.target),
-        (VERSIONS_FEATURE, is_any_version(spec.version) and not is_version(spec.version)),
-        (kind_of_work(spec.work).feature, spec.work),
-    )
-    return tuple(feature for feature, used in needs if used)
 
 
 class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-task"):
@@ -167,14 +146,6 @@ class RejectTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.reject
     reason: str
 
 
-class SendSnapshot(Command, frozen=True, kw_only=True, gc=False, tag="tasks.send-snapshot"):
-    """A command that no release sends. Agents decode and ignore it, so nothing changes if it is lost."""
-
-    job: str
-    uid: str
-    attempt: int
-
-
 class ReportAck(Command, frozen=True, kw_only=True, gc=False, tag="tasks.report-seen"):
     """Sent by the cloud when a report is stored or no longer relevant. If it is lost, the node repeats the report.
 
@@ -231,9 +202,9 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     changes: tuple[str, ...] | UnsetType = UNSET
     """For a ConfigUpdateJob, the settings that change, with their secrets masked."""
     remarks: tuple[Remark, ...] | UnsetType = UNSET
-    """In a final report, the attempt's remarks. Releases up to 0.7.0 know only their text in the messages."""
+    """In a final report, the attempt's remarks."""
     temporary: bool | UnsetType = UNSET
-    """With `CheckFailed`, whether the fault may pass. Releases up to 0.8.0 know only a prefix of `reason` for that."""
+    """With `CheckFailed`, whether the fault may pass."""
 
 
 class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):
@@ -296,7 +267,7 @@ class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pr
 class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch-health"):
     """Sent by the cloud during a soak or a verification, to have a host run all of a target's probes for a time.
 
-    Only an agent whose inventory has a health understands it. If it is lost, the cloud repeats it.
+    If it is lost, the cloud repeats it.
     """
 
     job: str
@@ -315,6 +286,4 @@ class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch
 
 
 Upstream: TypeAlias = TaskReport | LeaseRequest | PrefetchReport
-Downstream: TypeAlias = (
-    StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask | WatchHealth | StopLease
-)
+Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | ReportAck | PrefetchTask | WatchHealth | StopLease

@@ -606,9 +606,8 @@ spec:
                 type: boolean
               rollbackKeepingData:
                 description: Like rollback, but each host leaves its target's database
-                  and files as they are. Releases up to 0.5.0 ignore this field, so
-                  with allowDowngrade they download spec.version, which keeps the
-                  data too. `beehive job rollback --keep-data` creates such a job.
+                  and files as they are. `beehive job rollback --keep-data` creates
+                  such a job.
                 type: object
                 properties:
                   job:

@@ -28,7 +28,7 @@ from beehive.messages.kubernetes import Conflict, GetSecret, Patched, PatchObjec
 LEADER_SUBJECT = "beehive.leader"
 """The subject on which only hubs may publish, and to which only controllers may subscribe."""
 REFUSED_EPOCH = -1
-"""The epoch in the `NodeOffline` of a node that a full hub has refused. No session has it, so 0.3.0 ignores that."""
+"""The epoch in the `NodeOffline` of a node that a full hub has refused. No session has it."""
 REJECTED_EPOCH = -2
 """The same for a node whose certificate a hub has rejected."""
 INVALID = (msgspec.MsgspecError, ValueError, RecursionError)
@@ -94,8 +94,8 @@ class Hubs(Struct, frozen=True, tag="bridge.hubs"):
     """The IDs of all hubs that the leader knows of, whether it can reach them or not."""
 
     hubs: tuple[str, ...]
-    has_identities: bool = False
-    """Whether the leader answers `GetIdentity`, which one up to 0.8.0 does not."""
+    has_identities: bool = True
+    """A hub of the previous release sends `GetIdentity` only to a leader that says this."""
 
 
 class Leaving(Struct, frozen=True, tag="bridge.leaving"):

@@ -305,7 +305,7 @@ class _Term:
         if hubs != self._hubs:
             self._hubs = hubs
             for hub in self._links.keys() - self._listing.keys():  # The others have yet to send their own list.
-                self._send(hub, codec.Hubs(hubs, has_identities=True))
+                self._send(hub, codec.Hubs(hubs))
 
         was_known = self._fleet_return is not None
         is_known = not self.problem
@@ -405,7 +405,7 @@ class _Term:
             self._roster.found(session.node)
         self._announce_relist()
         self._assess()
-        self._send(hub, codec.Hubs(self._hubs, has_identities=True))
+        self._send(hub, codec.Hubs(self._hubs))
 
     def _forward(self, link: Link, message: NodeMessage) -> Awaitable[None] | None:
         """Pass a node's message to the local bus, or drop it if its session is no longer the node's current one.

@@ -30,7 +30,6 @@ from beehive.messages.fleet import (
 )
 from beehive.messages.hubs import (
     EvictSession,
-    GetIdentity,
     HandOverNodes,
     ProbeSession,
     SendSessions,
@@ -132,7 +131,6 @@ class _Run:
         """Whether the sessions have been listed on this link. Earlier events are older than that list."""
         self._hubs: tuple[str, ...] = ()
         """The IDs of all hubs, as last sent by a leader. They tell the next leader which hubs to wait for."""
-        self._leader_has_identities = True
         self._calls: dict[int, Envelope] = {}
         """The local requests that wait for the leader's response, by the number of their `Call`."""
         self._numbers = itertools.count(1)
@@ -275,9 +273,6 @@ class _Run:
         if not self.is_linked:
             fail(envelope, self.problem)
             return
-        if isinstance(envelope.body, GetIdentity) and not self._leader_has_identities:
-            self._endpoint.reply(envelope, 0)
-            return
         number = next(self._numbers)
         self._calls[number] = envelope
         self._link.send(codec.Call(number, envelope.body), urgent=True)
@@ -287,7 +282,6 @@ class _Run:
             return deliver(self._endpoint, message)
         if isinstance(message, codec.Hubs):
             self._hubs = message.hubs
-            self._leader_has_identities = message.has_identities
             return deliver(self._endpoint, ShareBandwidth(hubs=len(message.hubs)))
         if isinstance(message, SecretChanged):
             self._endpoint.publish(message)

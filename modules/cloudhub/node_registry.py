@@ -33,7 +33,7 @@ from beehive.messages.fleet import (
 from beehive.messages.hubs import EvictSession, ProbeSession
 from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.leadership import Leadership
-from beehive.messages.tasks import RollBackTask, StartTask, required_features
+from beehive.messages.tasks import TARGETS_FEATURE, RollBackTask, StartTask
 from beehive.module import Endpoint
 from modules.cloudhub.credentials import identity
 from modules.cloudhub.credentials.revocations import Revocations
@@ -497,5 +497,5 @@ class NodeRegistry:
 
 
 def _understands(peer: NodeConnection, task: StartTask | RollBackTask) -> bool:
-    """Return whether the node's agent has every feature that the task needs."""
-    return all(feature in peer.features for feature in required_features(task.spec))
+    """Return False if the peer knows no targets, as KubeEdge's EdgeCore, and would take the task for its upgrade."""
+    return TARGETS_FEATURE in peer.features or task.spec.is_plain_upgrade

@@ -59,7 +59,7 @@ class Connection(Protocol):
     legacy: bool
     """Whether the peer is KubeEdge's CloudCore, which does not acknowledge reports."""
     features: tuple[str, ...]
-    """What the cloud understands beyond the first release's protocol."""
+    """What the cloud has announced in the handshake."""
     hub_age: float | None
     """For how many seconds the hub had accepted nodes when this connection began, if it says so."""
     max_heartbeat: int

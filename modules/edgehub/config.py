@@ -57,7 +57,7 @@ class Config(Settings, frozen=True, kw_only=True):
     project: str = "e632aba927ea4ac2b575ec1603d56f10"
     """KubeEdge's project ID. It is part of the websocket path and is not checked."""
     heartbeat: Duration = Duration(15)
-    """Interval between heartbeats. The hub honours up to 10m, and one up to 0.8.0 only what its `keepalive` allows. A
+    """Interval between heartbeats. The hub honours up to 10m. A
     slower heartbeat saves data, but both sides notice a lost link that much later, and a NAT or a load balancer may
     drop the idle connection.
     """

@@ -19,7 +19,7 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.tasks import TARGETS_FEATURE, Downstream, RejectTask, ReportAck, SendSnapshot, Upstream
+from beehive.messages.tasks import TARGETS_FEATURE, Downstream, RejectTask, ReportAck, Upstream
 from beehive.module import Endpoint
 from modules.edgehub import outbox, unsupported_tasks
 from modules.edgehub.client import Connection
@@ -32,7 +32,8 @@ log = logging.getLogger(__name__)
 _BETWEEN_LEGACY_REPORTS = 0.5
 """The delay between reports in seconds. KubeEdge's CloudCore reorders reports that arrive close together."""
 
-_RELEASED_KEEPALIVE = 30.0
+_CLOUDCORE_KEEPALIVE = 30.0
+"""The seconds of silence after which CloudCore disconnects a host by default."""
 _PING_TIMEOUT = 25.0
 """The ping timeout in seconds if `deadAfter` leaves none. The default settings give the same."""
 _SHORT_PING_TIMEOUT = 5.0
@@ -191,8 +192,8 @@ class Session:
         if 0 < limit < config.heartbeat:
             log.warning("edgehub.heartbeat is longer than the hub allows, so this agent uses %d s", limit)
             return limit
-        if not limit and config.heartbeat >= _RELEASED_KEEPALIVE:
-            log.warning("this cloud ignores edgehub.heartbeat, and by default disconnects a host after 30 s of silence")
+        if self._connection.legacy and config.heartbeat >= _CLOUDCORE_KEEPALIVE:
+            log.warning("CloudCore ignores edgehub.heartbeat, and by default disconnects a host after 30 s of silence")
         return config.heartbeat
 
     async def _is_alive(self, timeout: float) -> bool:
@@ -235,7 +236,7 @@ class Session:
             await self._drop("about_another_node", f"this is {self._node}, not {read.node}", read)
         elif isinstance(read.body, ReportAck):
             await self._acknowledge(endpoint, read.body)
-        elif not isinstance(read.body, SendSnapshot):
+        else:
             await self._deliver(endpoint, read.body)
 
     async def _reject(self, endpoint: Endpoint, data: bytes, reason: str) -> None:

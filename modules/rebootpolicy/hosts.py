@@ -18,6 +18,7 @@ from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
+from modules.rules import agent_versions
 from modules.rules.soak.running_time import DAY
 
 RETRY_DELAY = 3600.0
@@ -38,6 +39,7 @@ _ORDINARY_SKIPS = (
 
 # Why a host with a pending reboot gets no job now.
 NOT_ALLOWED = "upgrader.allowReboot is not set"
+OLD_AGENT = "the agent is too old"
 STILL_PENDING = "asking for a reboot again since the last one"
 RESTING = "rebooted less than six hours ago"
 HELD = "held"
@@ -47,6 +49,7 @@ POSTPONED = "to be tried again within an hour"
 FAILED = "the last reboot has failed"
 WAIT_CODES = {
     NOT_ALLOWED: WaitCode.LEFT_ALONE,
+    OLD_AGENT: WaitCode.LEFT_ALONE,
     STILL_PENDING: WaitCode.LEFT_ALONE,
     RESTING: WaitCode.PAUSE,
     HELD: WaitCode.NODE_HELD,
@@ -77,6 +80,8 @@ def find_obstacle(
         return NOT_ALLOWED
     if hold_of(node) is not None:
         return HELD
+    if agent_versions.has_old_agent(inventory):
+        return OLD_AGENT
     by_state = {api.REBOOTED: STILL_PENDING, api.POSTPONED: POSTPONED, api.FAILED: FAILED}
     if renews and record and record.state == api.REBOOTED and record.since <= rfc3339(now - _REST_SECONDS):
         record = None  # A request that no reboot ends must not let the certificates expire.
@@ -115,6 +120,8 @@ def _explain_stuck(
         return replace(stuck, message="it cannot find out whether it needs a reboot")
     if not inventory.allows_reboot:
         return replace(stuck, message="it lacks upgrader.allowReboot")
+    if agent_versions.has_old_agent(inventory):
+        return replace(stuck, message=f"{agent_versions.TOO_OLD}; {agent_versions.SEE_STATUS}")
     if state == api.REBOOTED:
         return replace(stuck, message="it asks for a reboot again since its last one")
     if record and record.message and state in (api.POSTPONED, api.FAILED):

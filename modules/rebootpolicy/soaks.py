@@ -10,6 +10,7 @@ from beehive.api.nodes.inventory import HOST_UP, MAX_RECENT_FAULTS, Health
 from beehive.api.nodes.node import Node, is_ready
 from beehive.api.objects.noderebootpolicy import HostSoak
 from beehive.environment import parse_time, rfc3339
+from modules.rules.agent_versions import TOO_OLD, has_old_agent
 from modules.rules.health import latest_inventory
 from modules.rules.soak import failure_history, readiness, running_time
 from modules.rules.soak.presence import Presence, find_presence, is_absent, judge_absence
@@ -42,6 +43,8 @@ class Others(NamedTuple):
 def observe_others(marks: readiness.Marks, reported: Mapping[str, str]) -> Others:
     healths: dict[str, dict[str, Health]] = {}
     for node in marks.unchanged:
+        if has_old_agent(latest_inventory(node, reported[node.metadata.name])):
+            continue
         for target, health in _targets(node, reported[node.metadata.name]).items():
             if health.keeps_counts:
                 healths.setdefault(target, {})[node.metadata.name] = health
@@ -85,7 +88,9 @@ def judge(soak: HostSoak, node: Node | None, reported: str, pause: int, now: flo
         return Judgement(None if soak.is_clear else replace(soak, doubt="its Node was deleted"), {})
     targets = _targets(node, reported)
     requests = {}
-    if (absent := _judge_absence(soak, node, targets, now, has_reported=bool(reported))) is not None:
+    if has_old_agent(latest_inventory(node, reported)):
+        soak = soak if soak.is_clear else replace(soak, doubt=TOO_OLD)
+    elif (absent := _judge_absence(soak, node, targets, now, has_reported=bool(reported))) is not None:
         soak = absent
     elif reported or not targets:
         observed = {name: health for name, health in targets.items() if name not in soak.ignored}
@@ -173,7 +178,7 @@ def _judge_running_time(soak: HostSoak, health: Health, pause: int, now: float) 
     if counts := health.counts and health.counts.since_reboot:
         excess = running_time.describe_excess(counts, longer_soak, "reboot")
         due = max(due, health.asked_at + running_time.missing_seconds(counts, longer_soak if excess else pause))
-    elif not soak.is_proved:  # An agent older than 0.7.0 needs one pause without any interruption.
+    elif not soak.is_proved:  # A host that has lost its counts needs one pause without any interruption.
         due = max(due, health.steady_since + pause)
     return _Finding() if health.asked_at >= due else _Finding(doubt=excess or "", due=due, must_ask=now >= due)
 

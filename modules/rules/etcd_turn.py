@@ -142,8 +142,6 @@ class JobsObserved(Struct, frozen=True, kw_only=True):
     """Those of the assigned attempts that have been sent a start, or have reported an action."""
     finished: tuple[Attempt, ...] = ()
     """The attempts whose job has stored their host's own result."""
-    is_holder_declared_idle: bool = False
-    """Whether a person has just removed the record of the last change from the holder's Node."""
 
 
 class CommandDue(Struct, frozen=True, kw_only=True):
@@ -152,7 +150,7 @@ class CommandDue(Struct, frozen=True, kw_only=True):
     attempt: Attempt
     server: Server = Server()
     can_ask: bool = True
-    """It is False for an agent older than 0.8.0."""
+    """It is False for KubeEdge's EdgeCore, and for an old agent whose own upgrade may reboot the host."""
     rollback_since: float | None = None
     """When the rollback was decided. It is None for a start."""
 
@@ -392,8 +390,6 @@ def _on_jobs(state: TurnState, event: JobsObserved) -> Decision:
         if attempt not in state.assigned and (attempt in event.started or not state.has_seen_jobs):
             may_stop = _with(may_stop, attempt)
     may_stop = _without(may_stop, *event.finished)
-    if event.is_holder_declared_idle and state.holder not in event.assigned:
-        may_stop = _without(may_stop, state.holder)
 
     recovered = [attempt for attempt in state.repairs if attempt.node not in event.probe.silent]
     state = replace(

@@ -31,7 +31,7 @@ def latest_inventory(node: Node, reported: str) -> Inventory | None:
 
 
 def health_of(node: Node, target: str | None, reported: str = "") -> Health | None:
-    """Return the target's health, or None if the node lacks the target or its agent is too old to report that.
+    """Return the target's health, or None if the node lacks the target or its agent reports none.
 
     While the agent is disconnected, a target that it last reported as broken stays broken, and any other is unknown.
     """

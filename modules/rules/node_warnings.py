@@ -2,18 +2,15 @@
 
 from collections.abc import Iterator, Mapping
 
-from beehive.api.nodes.inventory import Inventory, TargetInfo, inventory_of
+from beehive.api.nodes.inventory import target_of
 from beehive.api.nodes.node import EDGE_LABEL, Node
-from beehive.api.objects.kind_specs import Reboot, work_of
+from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.values.version import is_distribution, is_newer
+from beehive.api.values.version import is_distribution
 from beehive.text import listed
 from modules.rules.kubeadm import KUBERNETES_TARGET, changes_minor, drain_of
 from modules.rules.selection import is_candidate, matched, selected
-
-_PROTECTS_VOLUMES = "v0.8.0"
-_PROTECTS_VOLUMES_AT_BOOT = "v0.9.0"
 
 
 def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None) -> Iterator[str]:
@@ -52,40 +49,21 @@ def _describe_candidates(spec: NodeUpgradeJobSpec) -> str:
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:
     """Yield the warnings that follow from the inventories of the job's nodes."""
-    is_reboot = isinstance(work_of(spec), Reboot)
-    if not (kind_of(spec).needs_target or is_reboot):
-        return
+    if spec.is_rollback or work_of(spec):
+        return  # Only upgrades have such warnings.
     nodes_by_warning: dict[str, list[str]] = {}
     for name in selected(spec, nodes):
         if name not in nodes:
             continue
-        for warning in _of_reboot(nodes[name]) if is_reboot else _of_host(spec, nodes[name]):
+        for warning in _of_host(spec, nodes[name]):
             nodes_by_warning.setdefault(warning, []).append(name)
     for warning, names in nodes_by_warning.items():
         yield f"on {listed(names)}, {warning}"
 
 
-def _of_reboot(node: Node) -> Iterator[str]:
-    if inventory := inventory_of(node):
-        for target in inventory.targets:
-            yield from _of_volumes(inventory, target, "a reboot", _PROTECTS_VOLUMES_AT_BOOT)
-
-
-def _of_volumes(inventory: Inventory, target: TargetInfo, action: str, since: str) -> Iterator[str]:
-    is_edgecore = target.shown_by_node and not target.kubernetes
-    if is_edgecore and is_newer(since, inventory.agent_version):
-        yield (
-            f"{action} can empty the Pods' volumes, which only agents from {since} on prevent; upgrade the agents first"
-        )
-
-
 def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
-    inventory = inventory_of(node)
-    target = inventory.target(spec.target) if inventory else None
-    if inventory is None or target is None:
-        return
-    yield from _of_volumes(inventory, target, "restarting EdgeCore", _PROTECTS_VOLUMES)
-    if spec.is_rollback or work_of(spec):
+    target = target_of(node, spec.target)
+    if target is None:
         return
     if target.package:
         yield ownership_warning(target.name, target.package)

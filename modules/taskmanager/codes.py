@@ -9,6 +9,7 @@ import re
 from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, SKIPPED, SUCCESSFUL
 from beehive.api.objects.reasons import ReasonCode
 from beehive.text import shortened
+from modules.rules import agent_versions
 
 ABORTED = ReasonCode.ABORTED
 ALREADY_AT_VERSION = ReasonCode.ALREADY_AT_VERSION
@@ -192,7 +193,7 @@ _MESSAGES: dict[str, str] = {
     NOT_FOUND: "the Node does not exist",
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
     NO_SUCH_TARGET: "its host does not have the job's target",
-    AGENT_TOO_OLD: "its agent is too old for this job",
+    AGENT_TOO_OLD: f"{agent_versions.TOO_OLD}; {agent_versions.SEE_STATUS}",
     NODE_HELD: "an operator holds it",
     CHANGED_BY_HAND: "somebody has taken {version} off this host",
     NO_LONGER_SELECTED: "its labels no longer matched the selector when it was due to start",
@@ -203,6 +204,6 @@ _MESSAGES: dict[str, str] = {
     QUORUM_AT_RISK: "etcd needs this node for its quorum",
     CANCELLING: "still running an attempt that was requeued; a cancel was sent",
     VERIFYING: "the host reported success; verifying its Node",
-    ROLLBACK_UNSUPPORTED: "its agent is too old for a rollback job; run `beehive keadm rollback edge` on the host",
+    ROLLBACK_UNSUPPORTED: "KubeEdge's EdgeCore cannot run a rollback job; run `keadm rollback edge` on the host",
     UNEXPLAINED: "failed without a known reason",
 }

@@ -27,7 +27,6 @@ from beehive.api.objects.nodeupgradejob import (
     LabelSelector,
     NodeUpgradeJobSpec,
     Prefetch,
-    Rollback,
     Verification,
     WaitCondition,
 )
@@ -58,7 +57,19 @@ from modules.upgrader.host.system import reboots
 from tests.support.decisions import attempts, kubeadm, packages
 from tests.support.decisions.table import LOCAL, row, with_directory
 from tests.support.fakes.edge_host import SCRIPT, EdgeHost, program
-from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, fleet, success, with_status
+from tests.support.fakes.jobs import (
+    AGENT,
+    NEW,
+    OLD,
+    OLD_AGENT,
+    START,
+    a_job,
+    a_node,
+    an_entry,
+    fleet,
+    success,
+    with_status,
+)
 from tests.support.rollouts.hosts import BROKER
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.health import CHANGING, CRASHED, WELL, inventory
@@ -79,12 +90,13 @@ def with_conditions(one, **statuses):
     return replace(one, status=replace(one.status, conditions=conditions))
 
 
-def session(text="", features=FEATURES, **more):
-    sessions = {"a": Session("a", 1, START - 3600, features=features, inventory=text)}
-    return fleet("a", features={"a": features}, sessions=sessions, **more)
+def session(text="", agent=AGENT, **more):
+    sessions = {"a": Session("a", 1, START - 3600, features=FEATURES, inventory=text)}
+    return fleet("a", agent_versions={"a": agent}, sessions=sessions, **more)
 
 
 NODE, ONLINE = node(inventory()), session()
+UNREPORTED = replace(ONLINE, agent_versions={})
 
 
 def start(a=NODE, b=None, online=ONLINE, spec=None, entry=None, others=(), annotations=None, **updates):
@@ -221,7 +233,6 @@ def find_room(free=9, error=None):
 
 WATCHED = "it is a part of a watched object, and a leader that loses the API server loses its Lease"
 STORED = "it is in the job or the rollout, whose status is written only if the object is current"
-HANDSHAKE = "it is given once, when the session begins"
 LEASED = Observation(has_lease=True)
 KUBELET = inventory(kubernetes=True, shown_by_node=True)
 KUBEADM = inventory(kubernetes=True, runs_kubeadm=True, control_plane=True)
@@ -265,7 +276,7 @@ ROWS = [
         "control_plane_in_order", "the inventory of a default target", start,
         {"a": node(KUBEADM, **SERVER), "online": session(KUBEADM)},
         missing={"a": node(**SERVER)}, empty={"a": node("", **SERVER)}, stale={"a": node(inventory(), **SERVER)},
-        refused={"a": node("{", **SERVER)}, late={"a": node(**SERVER), "online": session()},
+        refused={"a": node("{", **SERVER)}, late={"a": node(**SERVER), "online": UNREPORTED},
     ),
     row(
         "reachable", "the session", start, {}, "a session has no content",
@@ -281,12 +292,13 @@ ROWS = [
         refused={"online": session(duplicates=frozenset("a"))},
     ),
     row(
-        "supports_rollback", "the agent's features", start, {"spec": {"rollback": Rollback()}}, HANDSHAKE,
-        missing={"online": fleet("a")}, empty={"online": session(features=())},
+        "agent_understands", "the agent's version", start, {}, missing={"online": session(agent=None)},
+        empty={"online": session(agent="")}, stale={"online": session(agent=OLD_AGENT)},
+        refused={"online": session(agent="unknown")}, late={"online": UNREPORTED},
     ),
     row(
-        "agent_understands", "the features and the inventory", start, {"spec": {"target": BROKER}},
-        missing={"online": fleet("a")}, empty={"a": node("{}")}, stale={"online": session(features=())},
+        "agent_understands", "the inventory", start, {"spec": {"target": BROKER}},
+        missing={"online": session(agent=None)}, empty={"a": node("{}")}, stale={"online": session(agent=OLD_AGENT)},
         refused={"a": node("{")}, late={"a": node()},
     ),
     row(
@@ -310,7 +322,7 @@ ROWS = [
         "has_passed_via", "the host's version", start,
         {"annotations": {RELEASE_ANNOTATION: f'{{"minimum":"{OLD}"}}'}, "online": session(inventory())},
         "the host checks again", empty={"online": session(inventory(version=""))},
-        stale={"online": session(inventory(version="v1.0.0"))}, late={"online": session("")},
+        stale={"online": session(inventory(version="v1.0.0"))}, late={"online": UNREPORTED},
     ),
     row(
         "keeps_version_skew", "the API server's version", start, {"a": node(KUBELET), "api_server_version": NEW},

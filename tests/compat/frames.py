@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from beehive.messages import tasks, wire
-from beehive.messages.tasks import CancelTask, SendSnapshot, StartTask, TaskReport, TaskSpec
+from beehive.messages.tasks import CancelTask, StartTask, TaskReport, TaskSpec
 from tests.compat.internals import internal
 from tests.compat.released import source_is_at_least
 
@@ -51,7 +51,6 @@ def written() -> dict[str, str]:
         "down-start-minimal": wire.to_edge(minimal, *to),
         "down-start-kubeedge": wire.to_legacy_edge(start, *to),
         "down-cancel": wire.to_edge(CancelTask(**attempt, reason="aborted"), *to),
-        "down-send-snapshot": wire.to_edge(SendSnapshot(**attempt), *to),
         "down-report-seen": wire.to_edge(ReportAck(**attempt, revision=5, lease_seconds=30.0), *to, "message-0"),
         "down-ca-changed": wire.ca_changed("b" * 64, *stamp),
         "down-error": wire.answer(asked, wire.ERROR, "not known here", *stamp),

@@ -1,4 +1,4 @@
-"""A rollout in mid-soak goes to release 0.6.0 and back."""
+"""A rollout in mid-soak goes to the previous release and back."""
 
 import msgspec
 import pytest
@@ -6,17 +6,15 @@ from msgspec.structs import replace
 
 from beehive.api.objects.noderollout import RolloutStatus
 from beehive.environment import from_rfc3339
-from tests.compat.released import RELEASES, Released
+from tests.compat.released import PREVIOUS, Released
 from tests.support.rollouts.cases import SOAK, soaking
-from tests.support.rollouts.hosts import CURRENT, SIXTH
 
 pytestmark = pytest.mark.history
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_interrupted_soak_is_neither_cut_short_nor_lost(agent, tmp_path):
-    sim = soaking(agent=agent)
+def test_interrupted_soak_is_neither_cut_short_nor_lost(tmp_path):
+    sim = soaking()
     sim.run(SOAK / 2)
     sim.leave("a", shuts_down=True)
     sim.run()
@@ -24,7 +22,7 @@ def test_interrupted_soak_is_neither_cut_short_nor_lost(agent, tmp_path):
     sim.come_back("a")
     sim.run()
     (tmp_path / "input").write_bytes(msgspec.json.encode((sim.rollout, sim.nodes, sim.reported, sim.now)))
-    old = Released(next(release for release in RELEASES if release.version == SIXTH), tmp_path / "old")
+    old = Released(PREVIOUS, tmp_path / "old")
     status = msgspec.json.decode(old.run("tests.compat.rollout_pass", tmp_path / "input"), type=RolloutStatus)
     assert from_rfc3339(status.stages[0].soak_end_time) - sim.now == pytest.approx(SOAK / 2, abs=100)
 

@@ -29,13 +29,16 @@ def recorded_at(release):
 
 IDENTITY = "disk/rolled-back/etc/beehive/pki"
 SAMPLES = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("samples/*.json"))]
-FRAMES = [(release, name) for release in RELEASES for name in release.recorded("wire.json")]
+NEVER_SENT = "down-send-snapshot"
+"""A recorded frame of a type that no release has sent, and that no longer exists."""
+FRAMES = [(release, name) for release in RELEASES for name in release.recorded("wire.json") if name != NEVER_SENT]
 
 
 @pytest.mark.parametrize(("old", "name"), SAMPLES, ids=str)
 def test_every_field_of_a_stored_format_survives(old, name):
     for value in old.recorded(f"samples/{name}.json"):
-        assert formats.lost_in_reading(name, value) == []
+        if "tasks.send-snapshot" not in json.dumps(value):  # It is the type of `NEVER_SENT`.
+            assert formats.lost_in_reading(name, value) == []
 
 
 def test_the_files_of_a_released_host_are_read_whole(release):
@@ -119,7 +122,7 @@ def test_a_frame_is_read_and_written_as_it_was(old, name):
 @pytest.mark.history
 def test_the_previous_release_reads_todays_frames(previous, tmp_path):
     written = frames.written()
-    wire = PREVIOUS.recorded("wire.json")
+    wire = {name: one for name, one in PREVIOUS.recorded("wire.json").items() if name != NEVER_SENT}
     (tmp_path / "frames.json").write_text(json.dumps({name: written[name] for name in wire}))
     read = json.loads(previous.run("tests.compat.frames", tmp_path / "frames.json"))
     assert list(formats.lost({name: one["read"] for name, one in wire.items()}, read)) == []

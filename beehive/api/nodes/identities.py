@@ -90,7 +90,7 @@ class Identities:
             self.advance(node.metadata.name, identity_on(node))
 
     def is_later(self, node: str, identity: Identity | None) -> bool:
-        """Return whether this identity would end the current one. A separate hub up to 0.8.0 reports none."""
+        """Return whether this identity would end the current one."""
         return identity is not None and identity.is_stated and identity.since > self.current(node)
 
     def connected(self, node: str, identity: Identity | None, *, is_contested: bool = False) -> None:

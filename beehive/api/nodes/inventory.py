@@ -121,8 +121,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """When the cloud sent the last request that this observation answers. It is not stored on the Node.
     Without one it is the integer 0, which unlike 0.0 is left out of the encoding."""
     host: str = ""
-    """What happens around the target: `Up`, `Recovering`, `UncleanBoot` or `ShuttingDown`. It is empty if the agent or
-    its hub is older than 0.6.0."""
+    """What happens around the target: `Up`, `Recovering`, `UncleanBoot` or `ShuttingDown`. Empty if unknown."""
     steady_since: int = 0
     """In an answer, since when nothing has happened that explains a Node which is not Ready: no boot, change, planned
     restart or new session. It is by the cloud's clock, and is not stored on the Node."""
@@ -130,8 +129,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """In an answer, what the host had counted by then. The agent withdraws it at the next interruption or failure, and
     it is not stored on the Node."""
     usual_absence: int | None = None
-    """For how many seconds at most the host is usually away. It is None if the agent or its hub is older than 0.7.0,
-    and so reports no counts."""
+    """For how many seconds at most the host is usually away. It is None if the agent reports no counts."""
     is_new: bool = False
     """Whether that is from less than a day."""
     repeating: str = ""
@@ -141,7 +139,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     pods: str = ""
     """While the cloud watches the target, which Pods have stopped or keep crashing since its last change."""
     failure_kind: str = ""
-    """The field of `Counts` that has counted `failure`. It is empty if the agent or its hub is older than 0.8.0."""
+    """The field of `Counts` that has counted `failure`."""
     is_idle: bool = False
     """Whether it is `Down` because it was stopped or starts on demand, although it has had a failure earlier."""
     is_back: bool = False
@@ -153,7 +151,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
 
     @property
     def keeps_counts(self) -> bool:
-        """Whether the agent answers with counts, as it does from release 0.7.0 on."""
+        """Whether the agent answers with counts."""
         return self.usual_absence is not None
 
     @property
@@ -167,7 +165,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the service is down without having failed. An older agent cannot tell that."""
+        """Whether the service is down without having failed."""
         return self.state == DOWN and bool(self.host) and (self.is_idle or not self.failure)
 
     @property
@@ -208,7 +206,7 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     unfinished: str = ""
     """The version to which an upgrade of this host's control plane has begun, until it has succeeded."""
     health: Health | None = None
-    """None if the agent or its hub is too old to report it."""
+    """None only if the agent is too old."""
     certificates: tuple[Certificate, ...] = ()
 
 
@@ -221,7 +219,7 @@ class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     os: str = ""
     """The distribution, such as `Debian GNU/Linux 12 (bookworm)`."""
     capabilities: tuple[str, ...] = ()
-    """What the agent understands beyond the first release's protocol. See `beehive.messages.tasks.FEATURES`."""
+    """The agent's `beehive.messages.tasks.FEATURES`, which only a cloud of the previous release reads."""
     targets: tuple[TargetInfo, ...] = ()
     default_target: str = ""
     """The name of the target that a job without `spec.target` upgrades, or empty if the host has none."""

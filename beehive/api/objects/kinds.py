@@ -73,8 +73,6 @@ class JobKind(Struct, frozen=True, kw_only=True):
     """Whether a host backs up first, and rolls back after a failure."""
     needs_target: bool = True
     """False if the job can run wherever there is an agent."""
-    feature: str = ""
-    """The protocol feature that an agent needs."""
     verb: str
     done: str
     """The participle for a node that has succeeded."""
@@ -140,7 +138,6 @@ PULLS = JobKind(
     disrupts=False,
     reversible=False,
     needs_target=False,
-    feature="pull",
     verb="pull",
     done="pulled",
 )
@@ -152,7 +149,6 @@ CONFIG_UPDATES = JobKind(
     shared=(*SELECTION, "target", "rollback", *DISRUPTION, *CONTROL),
     entry_fields=("changes",),
     change="Update",
-    feature="config",
     verb="update",
     done="updated",
 )
@@ -166,7 +162,6 @@ REBOOTS = JobKind(
     change="Reboot",
     reversible=False,
     needs_target=False,
-    feature="reboot",
     verb="reboot",
     done="rebooted",
 )
@@ -202,11 +197,6 @@ def disrupts(spec: NodeUpgradeJobSpec, node: Node | None) -> bool:
 def verifies(spec: NodeUpgradeJobSpec) -> bool:
     """Return whether a node's success counts only once the cloud has found its Node healthy."""
     return kind_of(spec).disrupts and spec.verification().node != "None"
-
-
-def can_understand(spec: NodeUpgradeJobSpec, features: tuple[str, ...]) -> bool:
-    """Return whether an agent with these features knows the job's kind."""
-    return kind_of(spec).feature in ("", *features)
 
 
 def outcome_of(job: NodeUpgradeJob) -> str:

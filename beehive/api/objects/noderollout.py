@@ -120,7 +120,7 @@ OWNER_SELECTOR = f"{GROUP}/owner-selector"
 UNDO = f"{GROUP}/undo"
 """The value of `RETRY` and of `UNDO` is the result of `request_value`."""
 UNDO_KEEPING_DATA = f"{GROUP}/undo-keeping-data"
-"""Like `UNDO`, but the hosts keep their data. It takes precedence, and releases up to 0.5.0 ignore it."""
+"""Like `UNDO`, but the hosts keep their data. It takes precedence."""
 AGAIN = "/again"
 """The suffix of an `UNDO` value that repeats a rollback which has left nodes behind."""
 APPROVER_PREFIX = f"approved-by.{GROUP}/"
@@ -242,20 +242,19 @@ class NodeSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     name: str
     """The name of the node."""
     seconds: int = 0
-    """For how long it had soaked at its last answer, or with an agent of 0.6.0 before its last interruption."""
+    """Not used any more, like since, shutdowns, silences and wasSilent. The agent counts these itself."""
     proved: bool = False
     """Whether it has proved the release."""
     excess: str = ""
     """A message about the interruptions that its history does not predict, until it has made up for them."""
     since: str | None = None
-    """With an agent of 0.6.0, since when it soaks again, in RFC 3339, UTC. It is not set while the host is away or its
-    service is down."""
+    """Not used any more."""
     shutdowns: int = 0
-    """With such an agent, how many shutdowns the cloud has seen."""
+    """Not used any more."""
     silences: int = 0
-    """With such an agent, how often the host has fallen silent without a shutdown."""
+    """Not used any more."""
     was_silent: bool = False
-    """Whether a cloud of 0.6.0 has seen that too."""
+    """Not used any more."""
     failed_at: int = 0
     """In a stage that has passed, when the node's last failure became known, in seconds since the epoch."""
     recovered: bool = False
@@ -351,7 +350,7 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     approved_by: str = ""
     """The user who approved it, if the admission webhook saw the approval."""
     not_observed: str = ""
-    """What its soak could not observe, such as the target's health on nodes with older agents."""
+    """What its soak could not observe, such as the target's health on nodes without an agent."""
     asked_time: str | None = None
     """Since when it waits for answers of its hosts after the soak, in RFC 3339, UTC."""
     soak_end_time: str | None = None
@@ -362,8 +361,7 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     ready_marks: dict[str, ReadyMark] | None = None
     """During its soak, the readiness of up to 500 of its nodes, and of some nodes without the release."""
     observed_time: str | None = None
-    """A recent time at which the cloud observed its hosts with agents of 0.6.0, in RFC 3339, UTC. A new leader does not
-    count the time since then as soaked."""
+    """Not used any more."""
     promoted_time: str | None = None
     """When `beehive rollout promote` ended its soak, in RFC 3339, UTC."""
     promoted_despite: tuple[str, ...] | None = None
@@ -388,8 +386,7 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     check: str = ""
     """The name of the check that failed, with the reason CheckFailed. Older releases do not set it."""
     roll_back_keeping_data: bool = False
-    """Whether the nodes are returned without the backups' data. rollBack is then false, so that releases up to 0.5.0
-    return none."""
+    """Whether the nodes are returned without the backups' data. rollBack is then false."""
 
     @property
     def returns_nodes(self) -> bool:

@@ -358,8 +358,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
             force_setattr(self, "on_offline", "Skip")
 
     rollback_keeping_data: RollbackKeepingData | None = None
-    """Like rollback, but each host leaves its target's database and files as they are. Releases up to 0.5.0 ignore this
-    field, so with allowDowngrade they download spec.version, which keeps the data too. `beehive job rollback
+    """Like rollback, but each host leaves its target's database and files as they are. `beehive job rollback
     --keep-data` creates such a job."""
     wait_for: _WaitFor | None = None
     """What must hold before each node is cordoned and started. Waiting uses no timeout and no failure budget. A

@@ -195,8 +195,9 @@ class ReasonCode(StrEnum):
     AGENT_TOO_OLD = (
         "AgentTooOld",
         SKIPPED,
-        "The host's agent would ignore a field of the job, such as `target`, so it was not sent the task.",
-        f"Upgrade the agent, with a job for the target `beehive` or the current install.sh, then {_RETRY}",
+        "The host's agent is older than the previous release, and so starts only its own upgrade. Or the host has "
+        "only KubeEdge's EdgeCore, which runs nothing but an upgrade without a `target`.",
+        f"Upgrade the agent with the command that `beehive status` prints, or install one, then {_RETRY}",
     )
     VERSION_SKEW = (
         "VersionSkew",
@@ -337,13 +338,13 @@ class ReasonCode(StrEnum):
         "The host reported success, but its Node could not be verified as healthy, and no rollback is known to have "
         "happened. The message says why.",
         "Run `kubectl describe node {node}`. To return to the previous version, run `beehive job rollback {job}`, or "
-        "`beehive keadm rollback edge` on a host whose agent is too old for that.",
+        "`beehive keadm rollback edge` on a host whose agent cannot run that job.",
     )
     ROLLBACK_UNSUPPORTED = (
         "RollbackUnsupported",
         FAILURE,
-        "The job is a rollback, and the host's agent is too old to perform one. Nothing was changed.",
-        "Run `beehive keadm rollback edge` on the host, or upgrade its agent and run `beehive job retry {job}`.",
+        "The job is a rollback, and the host has only KubeEdge's EdgeCore, which runs none. Nothing was changed.",
+        "Run `keadm rollback edge` on the host, or install Beehive's agent and run `beehive job retry {job}`.",
     )
     QUORUM_AT_RISK = (
         "QuorumAtRisk",

@@ -10,9 +10,8 @@ needs a default, or a newer peer rejects an older peer's frames.
 | StartTask | `Check` | the spec with KubeEdge's keys; always an image, never a node list, host or token | yes |
 | TaskReport | `UpdateNodeActionStatus` | KubeEdge's five keys, for the action that ended last | yes |
 | ReportAck | `response`, with `parent_msg_id` | `"OK"` | yes |
-| CancelTask, SendSnapshot | the type's name | null; sent only to peers with `Beehive-Protocol: 1` | yes |
-| RollBackTask | the type's name | null; sent only to peers with `Beehive-Features: rollback` | yes |
-| PrefetchTask, PrefetchReport | the type's name | null; only between peers with the feature `prefetch` | yes |
+| CancelTask, RollBackTask | the type's name | null; sent only to peers with `Beehive-Protocol: 1` | yes |
+| PrefetchTask, PrefetchReport | the type's name | null; only between Beehive's peers | yes |
 | WatchHealth | the type's name | null; only to an agent whose inventory has a health | yes |
 | StopLease | the type's name | null; only in response to a LeaseRequest that asks for it | yes |
 | LeaseRequest | `Hello` | null | yes |

@@ -143,10 +143,7 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
 def manifests_keeping_data(
     job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]
 ) -> list[Manifest]:
-    """Return the jobs of a rollback that keeps the data, one for each version.
-
-    Releases up to 0.5.0 take such a job for a downgrade, so it must be a correct one for all of its nodes.
-    """
+    """Return the jobs of a rollback that keeps the data, one for each version, as they have no `nodeVersions`."""
     if work_of(job.spec):  # The rollback of a configuration update never touches the data.
         return [manifest(job, selection, name, overrides)]
     groups = _grouped(selection.versions)
@@ -155,8 +152,7 @@ def manifests_keeping_data(
         job_name = f"{name}-{number}" if name and len(groups) > 1 else name
         ordinary = manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
         spec = ordinary["spec"]
-        # An older cloud ignores `rollbackKeepingData`, so the two flags that a rollback implies are set explicitly.
-        spec.update(rollbackKeepingData=spec.pop("rollback"), allowDowngrade=True, allowNotReady=True)
+        spec["rollbackKeepingData"] = spec.pop("rollback")
         manifests.append(ordinary)
     return manifests
 

@@ -28,9 +28,10 @@ from modules.rollout.plan.follow import releases
 from modules.rollout.plan.model import Observed
 from modules.rollout.plan.nodes.allocation import Share, allocate, choose
 from modules.rollout.plan.nodes.claims import claims, explain_conflict
-from modules.rollout.plan.nodes.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
+from modules.rollout.plan.nodes.classify import DECLINED, DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.planner import take_snapshot
 from modules.rollout.plan.stage import explain_newer
+from modules.rules import agent_versions
 from modules.rules.kubeadm import upgrades_control_plane
 from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.codes import nodes as count_of
@@ -179,6 +180,8 @@ def warnings(expected: Preview) -> list[str]:
         return [*texts, "no node is selected, so the first stage will wait"]
     if newer := snapshot.find(NEWER):
         texts.append(line_of([explain_newer(snapshot, newer)]))
+    if old := list(filter(snapshot.needs_newer_agent, snapshot.find(DECLINED))):
+        texts.append(f"left alone, because the agent is too old: {some(old)}; {agent_versions.SEE_STATUS}")
     due = tuple(name for _, names in expected.stages for name in names)
     texts += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
     return [*texts, *_stage_warnings(expected)]

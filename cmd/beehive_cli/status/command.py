@@ -7,6 +7,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK
 from beehive_cli.cluster.options import Cluster, lines, now, show, where
 from beehive_cli.display.formatting import columns
 from beehive_cli.status.cluster_state import read_cluster
+from beehive_cli.status.old_agents import read_repository
 from beehive_cli.status.render import FleetStatus, format_status, summarize
 from modules.clients.kube.client import Client
 
@@ -22,8 +23,9 @@ def status(where: Cluster, output: str | None, shows_all: bool) -> int:
     """
 
     async def read(client: Client) -> FleetStatus:
-        objects, records = await read_cluster(client, await where.installation(client), now())
-        return summarize(objects, records, now())
+        settings = await where.installation(client)
+        objects, records = await read_cluster(client, settings, now())
+        return summarize(objects, records, now(), await read_repository(client, settings["informer"].namespace))
 
     result = where.connect(read)
     if output:

@@ -18,6 +18,7 @@ from beehive_cli.job.node_table import change_of, phase_of
 from beehive_cli.node.summary import NodeSummary, summary
 from beehive_cli.status import fleet
 from beehive_cli.status.cluster_state import CloudRecords
+from beehive_cli.status.old_agents import OldAgents, describe_old_agents, find_old_agents
 from modules.etcdmanager.publish.report import Report
 from modules.rules.attention import Objects, Problem, find_problems, groups
 from modules.rules.attention.jobs import has_ended, is_orphan, owner_uid
@@ -79,10 +80,12 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """By target that has rollouts, the Nodes with that target which none of them selects."""
     unmanaged: int
     """The number of Nodes that are not edge nodes and have never had an agent. `versions` leaves them out."""
+    old_agents: OldAgents
     etcd: EtcdSummary
 
 
-def summarize(objects: Objects, records: CloudRecords, now: float) -> FleetStatus:
+def summarize(objects: Objects, records: CloudRecords, now: float, repository: str | None = None) -> FleetStatus:
+    """Return the status. `repository` is that of the agent's image, if the chart names one."""
     nodes = [fleet.SummarizedNode(node, summary(node, {})) for node in objects.nodes.values()]
     failed = {result.entry.node_name for result in find_failures(objects.jobs, objects.nodes)}
     states = fleet.find_states([node.summary for node in nodes], failed, now)
@@ -102,6 +105,7 @@ def summarize(objects: Objects, records: CloudRecords, now: float) -> FleetStatu
         interrupted=sorted(node.summary.name for node in nodes if _has_series(node.summary)),
         unselected=_find_unselected(objects, [node.summary for node in managed]),
         unmanaged=len(nodes) - len(managed),
+        old_agents=find_old_agents(objects, repository),
         etcd=_summarize_etcd(records.report, records.turn, now),
     )
 
@@ -210,12 +214,15 @@ def format_status(status: FleetStatus, now: float, screen: int | None, *, shows_
         if names:
             lines.append(f"  A service {state}: {some(names)}. Next: beehive node describe {names[0]}")
     lines += [f"  No rollout of {target} selects {some(names)}." for target, names in status.unselected.items()]
+    lines += describe_old_agents(status.old_agents)
+    # The command is not wrapped, so that it can be copied.
+    command = [f"    {status.old_agents.command}"] if status.old_agents.command else []
     rows = [
         [f"  {target}", ", ".join(f"{count:,} at {version}" for version, count in counts.items())]
         for target, counts in status.versions.items()
     ]
     versions = table(rows, screen=screen) if rows else []
-    return [*wrapped(lines, screen), *versions, "", *wrapped([f"etcd: {status.etcd.message}"], screen)]
+    return [*wrapped(lines, screen), *command, *versions, "", *wrapped([f"etcd: {status.etcd.message}"], screen)]
 
 
 def describe_gaps(unreadable: Mapping[str, str]) -> Iterator[str]:

@@ -95,12 +95,12 @@ class _Needs(NamedTuple):
 
 def _find_needs(snapshot: Snapshot, name: str) -> _Needs:
     seen = snapshot.nodes[name]
-    # An agent older than 0.7.0 refuses any digest for packages from a repository, and does not say that it has those.
-    is_old = seen.health is None or not seen.health.keeps_counts
+    # KubeEdge's EdgeCore would take the digests of an offer for those of a user.
+    is_upstream = seen.health is None
     return _Needs(
         is_downgrade=snapshot.template.allow_downgrade or is_newer(seen.version, snapshot.status.version),
         is_down_for_repair=not seen.is_ready and snapshot.needs_repair(seen),
-        takes_digests=not (is_old and _has_offered_digests(snapshot)),
+        takes_digests=not (is_upstream and _has_offered_digests(snapshot)),
     )
 
 

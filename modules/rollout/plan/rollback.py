@@ -193,13 +193,11 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
     )
     undone_job = _name_undone_job(snapshot, first)
     if failure.roll_back_keeping_data:
-        # Releases up to 0.5.0 take this job for a downgrade, which has only one version.
+        # Such a job has no `nodeVersions`, so each version gets one of its own.
         return replace(
             spec,
             version=due[first],
             node_names=tuple(name for name in names if due[name] == due[first]),
-            allow_downgrade=True,
-            allow_not_ready=True,
             rollback_keeping_data=RollbackKeepingData(job=undone_job),
         )
 

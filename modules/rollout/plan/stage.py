@@ -277,6 +277,9 @@ def _end_empty_stage(snapshot: Snapshot) -> Step | None:
     if not all(map(snapshot.is_reverting, waiting)):
         return None
     has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
+    # The hosts would otherwise catch up without any canary once their agents have been upgraded.
+    if not has_begun and any(map(snapshot.needs_newer_agent, snapshot.find(DECLINED))):
+        return None
     newer = find_unreturned(snapshot)
     if not newer and not has_begun:
         newer = snapshot.find(NEWER)
@@ -325,8 +328,10 @@ def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> list[WaitStatus]:
     start = wait_of(RolloutReason.NO_NODE_UPGRADED, "no node was upgraded")
     if offline := share.find(OFFLINE):
         return [start, wait_of(WaitCode.OFFLINE, "offline", offline)]
+    with_old_agent = list(filter(snapshot.needs_newer_agent, _find_in_scope(snapshot, stage, DECLINED)))
     for code, why, names in (
         (WaitCode.LEFT_ALONE, "skipped", share.find(DECLINED)),
+        (WaitCode.LEFT_ALONE, "skipped", with_old_agent),
         (WaitCode.RETRYING, "to be tried again later", _find_in_scope(snapshot, stage, RETRYING)),
         (WaitCode.LEFT_ALONE, "out of reach", _find_in_scope(snapshot, stage, OUT_OF_REACH)),
     ):

@@ -36,7 +36,7 @@ def judge(objects: Objects, of_work: Sequence[Problem], now: float) -> list[Prob
     }
     problems = []
     for problem in filter(None, (hosts.judge(node, now) for node in nodes)):
-        if problem.topic == Topic.UNSTEADY and (problem.suspect in blamed or _is_shared(problem, objects, now)):
+        if problem.topic == Topic.UNSTEADY and (problem.suspect in blamed or _is_shared(problem, objects)):
             continue  # The rollout's problem says so for all its hosts, or the release is not the cause.
         of_outage = (_blame_canary(problem, canary, objects, now) for canary in canaries)
         problems.append(next(filter(None, of_outage), None) or undo.with_advice(problem, objects))
@@ -77,10 +77,10 @@ def _blame_canary(problem: Problem, canary: _Canary, objects: Objects, now: floa
     return replace(problem, cause=cause, remedy=remedy, suspect=suspect)
 
 
-def _is_shared(problem: Problem, objects: Objects, now: float) -> bool:
+def _is_shared(problem: Problem, objects: Objects) -> bool:
     """Return whether a rollout has found an unsteady host's failures on the hosts without its release too."""
     rollout = next((each for each in objects.rollouts if problem.suspect == f"rollout {each.metadata.name}"), None)
     target = target_of(objects.nodes[problem.name], problem.target)
     if rollout is None or target is None or target.health is None:
         return False
-    return not harm.without_shared(harm.with_harm(target.health, now), rollout, problem.name).harm_repeats
+    return not harm.without_shared(harm.with_boot_loop(target.health), rollout, problem.name).harm_repeats

@@ -15,20 +15,18 @@ from modules.rules.attention import undo
 from modules.rules.attention.model import Objects, Problem, Topic, problem_of
 from modules.rules.selection import selected
 from modules.rules.soak import failure_history
-from modules.rules.soak.running_time import DAY
+from modules.rules.soak.running_time import INTERRUPTIONS
 
 _SAME_TIME = 120
 
 
-def judge(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
+def judge(rollout: NodeRollout, objects: Objects) -> Problem | None:
     """Return one problem for the whole revision. It lists no hosts, so that a further one causes no message."""
     status = rollout.status
     if status.failure:
         return None
     suspects = {name: node for name, node in objects.nodes.items() if may_be_harmed(node)}
-    healths = (
-        (name, _find_health(suspects[name], rollout, now)) for name in selected(rollout.spec.job_spec(), suspects)
-    )
+    healths = ((name, _find_health(suspects[name], rollout)) for name in selected(rollout.spec.job_spec(), suspects))
     own = ((name, without_shared(health, rollout, name)) for name, health in healths if health)
     harmed = {name: health for name, health in own if health.harm}
     is_tolerated = weigh(rollout.spec.template.failure_tolerate, len(harmed), status.updated).is_within
@@ -64,10 +62,10 @@ def without_shared(health: Health, rollout: NodeRollout, name: str) -> Health:
 def may_be_harmed(node: Node) -> bool:
     """Search the inventory's text, because decoding those of a large fleet takes long."""
     text = (node.metadata.annotations or {}).get(INVENTORY, "")
-    return '"harm":' in text or '"failure":' in text or '"repeating":' in text
+    return '"harm":' in text or '"repeating":' in text
 
 
-def _find_health(node: Node, rollout: NodeRollout, now: float) -> Health | None:
+def _find_health(node: Node, rollout: NodeRollout) -> Health | None:
     """Return the last health of a host to which this rollout has given its release, unless the host is held."""
     name = rollout.spec.template.target
     target = target_of(node, name)
@@ -76,14 +74,10 @@ def _find_health(node: Node, rollout: NodeRollout, now: float) -> Health | None:
     record = installation_on(node, installation_key(node, name)) or target.installation
     if record is None or record.rollout != rollout.metadata.name or not same(target.version, rollout.status.version):
         return None
-    return with_harm(target.health, now)
+    return with_boot_loop(target.health)
 
 
-def with_harm(health: Health, now: float) -> Health:
-    """Convert the health of an agent up to 0.7.0, which reports only a series and its last failure."""
-    if health.harm:
-        return health
-    has_failed = bool(health.failure) and not health.failure_kind and not health.failure.startswith("fails probe")
-    if health.repeating == "unclean boot" or (has_failed and health.repeating == "failure"):
-        return replace(health, harm=health.repeating, harm_repeats=True)
-    return replace(health, harm="crash") if has_failed and now < health.failed_at + 7 * DAY else health
+def with_boot_loop(health: Health) -> Health:
+    """Count a series of unclean boots as harm at once. An agent does so only after twice as many of them."""
+    is_looping = not health.harm and health.repeating == INTERRUPTIONS["unclean_boots"]
+    return replace(health, harm=health.repeating, harm_repeats=True) if is_looping else health

@@ -172,10 +172,10 @@ def _judge_absence(node: Node, now: float) -> Iterator[Problem]:
         yield _problem(node, Topic.LOST, left_at, "it is not connected", change)
 
 
-def _judge_steadiness(node: Node, now: float) -> Iterator[Problem]:
+def _judge_steadiness(node: Node, _now: float) -> Iterator[Problem]:
     """Report a service that recovers each time, but fails again and again since its upgrade."""
     for target in (inventory_of(node) or Inventory()).targets:
-        health = target.health and harm.with_harm(target.health, now)
+        health = target.health and harm.with_boot_loop(target.health)
         if not (health and health.harm and health.harm_repeats and _was_changed(node)):
             continue
         state = f"{target.name} has had one {health.harm} after another since its upgrade"

@@ -97,7 +97,7 @@ def judge(rollout: NodeRollout, objects: Objects, now: float) -> Iterator[Proble
         problem = problem_of_waits(rollout, Topic.INVALID, changed_at(rollout, api.STALLED))
         yield replace(problem, occurrence=str(rollout.metadata.generation))
         return
-    problems = [_find_stop(rollout, objects), harm.judge(rollout, objects, now)]
+    problems = [_find_stop(rollout, objects), harm.judge(rollout, objects)]
     if not rollout.spec.suspend and not status.is_auto_suspended:
         problems += (_judge_revision(rollout, objects, now), _judge_releases(rollout, objects, now))
     yield from filter(None, problems)

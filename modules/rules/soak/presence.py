@@ -1,4 +1,4 @@
-"""Find out whether a node's host is there to be judged. An agent older than 0.6.0 always counts as present."""
+"""Find out whether a node's host is there to be judged. One that says nothing about that counts as present."""
 
 import math
 from enum import Enum
@@ -43,7 +43,7 @@ def is_absent(node: Node, *, has_reported: bool) -> bool:
     return not has_reported and not (is_connected(node) and is_ready(node))
 
 
-def find_departure(node: Node) -> float | None:
+def _find_departure(node: Node) -> float | None:
     """Return when the hub last heard from an absent host, once its Node shows that."""
     connection = connection_of(node)
     return parse_time(connection.last_transition_time) if connection and connection.status != "True" else None
@@ -64,7 +64,7 @@ def judge_absence(node: Node, health: Health, upgraded_at: float, now: float, *,
     is_back = has_reported and health.host != HOST_SHUTTING_DOWN
     usual = math.inf if is_back else running_time.usual_absence(health)
     first_hour_end = upgraded_at + running_time.HOUR
-    left_at = None if has_reported else find_departure(node)
+    left_at = None if has_reported else _find_departure(node)
     if left_at is None:
         return Absence(now < first_hour_end, not usual, first_hour_end if now < first_hour_end else math.inf)
     # Whole minutes give a large fleet few different times.

@@ -83,7 +83,7 @@ def find_lapse(seen: SoakingHost, start: str, now: float, marks: Marks) -> Lapse
     # A lapse that has ended is judged at once, because the Nodes that have shared it go on changing.
     if seen.is_ready and changed_at <= max(began + _REPORT_DELAY, now - _SETTLING):
         return None
-    if health is None or not health.host:  # An agent older than 0.6.0 cannot explain it.
+    if health is None:  # KubeEdge's EdgeCore cannot explain it.
         return Lapse.CERTAIN
     if not seen.is_soaking:
         return None

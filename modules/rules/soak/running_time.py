@@ -104,7 +104,7 @@ def describe_count(number: int, noun: str, plural: str = "") -> str:
 
 
 def is_new_host(health: Health) -> bool:
-    """Return whether the host's habits are not known, because it is new or its agent is too old to count."""
+    """Return whether the host's habits are not known, because it is new or its agent reports no counts."""
     return not health.keeps_counts or health.is_new
 
 

@@ -149,6 +149,9 @@ class Assignments:
             return
         if self._startable.get(node) != Start(owner.uid, node, owner.attempt):
             return
+        # A new session may be another agent's. Its first inventory causes a reconcile.
+        if not self._cache.fleet().can_run(node, state.job.spec):
+            return
         command = None
         with self._term.guarding(state):
             command = self._build_start(state.job, entry)

@@ -9,10 +9,11 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
+from beehive.api.nodes.inventory import parsed
 from beehive.api.nodes.node import Cordon, Node, has_cordon
 from beehive.api.objects.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
-from beehive.messages.tasks import TaskReport
+from beehive.messages.tasks import TARGETS_FEATURE, TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.rules.entries import deadline
 from modules.taskmanager.cloud.rules.jobs import begins
@@ -48,8 +49,8 @@ class ClusterCache:
         """The session of each connected node."""
         self._duplicates: frozenset[str] = frozenset()
         """The nodes whose identity two hosts use."""
-        self._features: dict[str, tuple[str, ...]] = {}
-        """By connected node, the protocol features that its agent announced."""
+        self._agent_versions: dict[str, str | None] = {}
+        """As in `Fleet`."""
         self.open_since = 0.0
         """Since when the hubs have been open for connections, so that a node without a session is really absent.
 
@@ -179,7 +180,7 @@ class ClusterCache:
         known = self.sessions.get(event.node)
         if known is None or known.epoch != event.epoch:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
-            self._features[event.node] = event.features
+            self._note_version(self.sessions[event.node])
             self._index(event.node)
         self._lost.pop(event.node, None)
         if event.node in self._without_room:
@@ -194,7 +195,8 @@ class ClusterCache:
         """Record the end of a session, unless a newer session has already replaced it."""
         known = self.sessions.get(event.node)
         if known is not None and known.epoch <= event.epoch:
-            del self.sessions[event.node], self._features[event.node]
+            del self.sessions[event.node]
+            self._agent_versions.pop(event.node, None)
             self._lost[event.node] = now
             self._index(event.node)
 
@@ -203,7 +205,17 @@ class ClusterCache:
         known = self.sessions.get(event.node)
         if known is not None and known.epoch == event.epoch:
             self.sessions[event.node] = replace(known, inventory=event.inventory)
+            if event.node not in self._agent_versions:  # It cannot change within a session.
+                self._note_version(self.sessions[event.node])
             self._index(event.node)
+
+    def _note_version(self, session: Session) -> None:
+        if inventory := parsed(session.inventory):
+            self._agent_versions[session.node] = inventory.agent_version
+        elif TARGETS_FEATURE in session.features:
+            self._agent_versions.pop(session.node, None)
+        else:
+            self._agent_versions[session.node] = None
 
     def were_refused(self, nodes: Iterable[str], now: float) -> None:
         """Record that a full hub has refused these nodes."""
@@ -236,7 +248,9 @@ class ClusterCache:
                 self._index(name)
         self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in listed)
         self._duplicates = frozenset(session.node for session in online.sessions if session.duplicate)
-        self._features = {session.node: session.features for session in online.sessions}
+        self._agent_versions = {}
+        for session in online.sessions:
+            self._note_version(session)
         self.set_open_since(online.open_since, now)
 
     def set_open_since(self, open_since: float, now: float) -> None:
@@ -258,7 +272,7 @@ class ClusterCache:
             open_since=since,
             offline_after=self._config.offline_after,
             duplicates=self._duplicates,
-            features=self._features,
+            agent_versions=self._agent_versions,
             sessions=self.sessions,
             refused=self._refused,
             congested_at=self._congested_at,

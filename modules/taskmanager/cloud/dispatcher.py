@@ -4,15 +4,11 @@ import logging
 from collections.abc import Collection
 from typing import NamedTuple
 
-from beehive.api.objects.kinds import can_understand
 from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
 from beehive.messages.tasks import (
-    KEEP_DATA_FEATURE,
-    PREFETCH_FEATURE,
-    ROLLBACK_FEATURE,
     CancelTask,
     Downstream,
     PrefetchTask,
@@ -44,7 +40,7 @@ class _Sent(NamedTuple):
 
 
 class Dispatcher:
-    """The only sender of messages to nodes. The caller ensures that a node is prepared before it is started."""
+    """The only sender of messages to nodes. The caller ensures that a node is fit and prepared for its start."""
 
     def __init__(
         self,
@@ -141,12 +137,6 @@ class Dispatcher:
         session = self._cache.sessions.get(entry.node_name)
         if session is None or (session.legacy and key in self._upstream_starts):
             return
-        if command.spec.rollback and ROLLBACK_FEATURE not in session.features:
-            return  # this agent would download the version instead
-        if command.spec.rollback_keeping_data and KEEP_DATA_FEATURE not in session.features:
-            return  # so would this one
-        if not can_understand(state.job.spec, session.features):
-            return  # this agent would take the task for an upgrade
         was_sent = await self._send_once(entry.node_name, command)
         if not was_sent:
             return
@@ -166,9 +156,8 @@ class Dispatcher:
         await self._send_once(entry.node_name, command)
 
     async def prefetch(self, node: str, task: PrefetchTask) -> None:
-        """Send a prefetch task, if the node is connected with an agent that understands it."""
-        session = self._cache.sessions.get(node)
-        if session is not None and PREFETCH_FEATURE in session.features:
+        """Send a prefetch task, if the node's agent is served. Any agent may be told to stop a download."""
+        if node in self._cache.sessions and (task.spec is None or self._cache.fleet().is_served(node)):
             await self.send(SendToNode(node=node, body=task))
 
     async def respond(self, message: NodeMessage, command: Downstream) -> bool:

@@ -80,7 +80,7 @@ class OrphanRecorder:
                     await self._term.dispatcher.acknowledge(pending.message, pending.report, None, outcome)
 
     def _find_target(self, report: TaskReport) -> str | None:
-        """Return the target of the report's job. An agent older than 0.3.0 and keadm do not name it."""
+        """Return the target of the report's job. keadm's report does not name it."""
         if state := self._cache.states.get(report.uid):
             return state.job.spec.target
         if report.uid in self._targets:

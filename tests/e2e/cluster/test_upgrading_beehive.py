@@ -1,4 +1,4 @@
-"""docs/install/upgrading-beehive.md, typed word for word, from a release to this source and back.
+"""docs/install/upgrading-beehive.md, typed word for word, from the previous release to this source and back.
 
 The release is installed from its own quick start, in a cluster of its own. A rollout is in progress throughout.
 """
@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from tests import TOP, VERSION
-from tests.compat.released import LATER
+from tests.compat.released import PREVIOUS
 from tests.support.cluster.fixtures import running_cluster, workstation_of
 from tests.support.cluster.quickstart import PAGE, build_and_publish, pods_of
 from tests.support.cluster.workstation import COMMIT
@@ -25,10 +25,6 @@ workstation = pytest.fixture(workstation_of, name="workstation")
 
 OLD, NEW = "1.33.4", "1.34.3"
 UPGRADING = "upgrading-beehive.md"
-BY_HAND = LATER[0]
-"""The release whose quick start loads the image and installs the agents by hand. Later ones use the DaemonSet."""
-FROM_CLONE = LATER[:2]
-"""The releases whose quick start builds in a clone. Later ones download what `make release` has published."""
 ROLLOUT = f"""beehive rollout create north --target kubelet --version v{NEW} --image registry.example/kubelet --yes \\
   --selector node-role.kubernetes.io/edge --stage 'canary selector=kubernetes.io/hostname=edge-8 approval=Manual' \\
   --stage rest"""
@@ -37,19 +33,18 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]
 
 
 @pytest.fixture
-def reported(cluster, workstation, release):
+def reported(cluster, workstation):
     """Follow the release's quick start up to the first job, and return the version that the release reports."""
-    clone, packed = workstation.clone.with_name("released"), released_tarball(release)
+    clone, packed = workstation.clone.with_name("released"), released_tarball(PREVIOUS)
     (clone / "dist").mkdir(parents=True)
     (clone / ".venv").mkdir()
     (clone / ".venv/.made").touch()  # Otherwise make builds the artifacts again, which needs a package registry.
-    archive = subprocess.check_output(["git", "archive", release.commit], cwd=TOP)
+    archive = subprocess.check_output(["git", "archive", PREVIOUS.commit], cwd=TOP)
     subprocess.run(["tar", "-x", "-C", clone], input=archive, check=True)
     its_base_images = re.findall(r"(?m)^ARG \w+=(docker\.io/\S+)", (clone / "Dockerfile").read_text())
     workstation.buildah("tag", "localhost/base", *its_base_images)
     shutil.copy(packed, clone / "dist")
-    if release != BY_HAND:
-        shutil.copy(released_edge_file(release), clone / "dist")
+    shutil.copy(released_edge_file(PREVIOUS), clone / "dist")
     (workstation.clone / "release").mkdir()
     shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
     (workstation.clone / ".git/info/exclude").write_text("/release\n/join.token\n")  # A release needs a clean clone.
@@ -58,30 +53,17 @@ def reported(cluster, workstation, release):
         return blocks(PAGE, heading, clone)
 
     kubelets = {"cloud-1": NEW, "edge-7": OLD, "edge-8": OLD}
-    cloud, *edges = [cluster.add_node(*one) for one in kubelets.items()]
-    if release in FROM_CLONE:
-        workstation.type(f"cd {clone}\n{step('1. Build')[0]}")
-    else:
-        workstation.type(f"cp -a .venv build {clone}; cd {clone}; touch dist/*; git init -q; git add .; {COMMIT}")
-        publish = blocks("releases.md", "Publish a release", clone)
-        own_code = f"export PYTHONPATH={clone}:{clone}/cmd\n"  # The tests' Python would import this checkout's.
-        workstation.type("".join((f"cd {clone}\n", own_code, *publish, *step("1. Download a release"))))
+    for name, version in kubelets.items():
+        cluster.add_node(name, version)
+    workstation.type(f"cp -a .venv build {clone}; cd {clone}; touch dist/*; git init -q; git add .; {COMMIT}")
+    publish = blocks("releases.md", "Publish a release", clone)
+    own_code = f"export PYTHONPATH={clone}:{clone}/cmd\n"  # The tests' Python would import this checkout's.
+    workstation.type("".join((f"cd {clone}\n", own_code, *publish, *step("1. Download a release"))))
     for name, version in kubelets.items():
         cluster.wait_for_node(name, version)
     cluster.api.kubectl("label", "node", "edge-8", "node-role.kubernetes.io/edge=")
-    if release == BY_HAND:
-        cloud.receive(clone / "beehive.tar")
-        cloud.type(step("2. Load the image")[0])
-        workstation.type(f"cd {clone}\n{step('3. Install the cloud side')[0]}")
-        token, installer = step("4. Install the agent")
-        for edge in edges:
-            workstation.type(token)
-            edge.receive(packed, workstation.clone / "join.token")
-            edge.type(installer.replace("--node edge-7", f"--node {edge.name}"))
-        workstation.type(step("5. Choose what to upgrade")[1])
-    else:
-        workstation.type(f"cd {clone}\n{''.join(step('2. Install'))}")
-        workstation.type(*step("3. Publish a release" if release in FROM_CLONE else "3. Publish the new kubelet"))
+    workstation.type(f"cd {clone}\n{''.join(step('2. Install'))}")
+    workstation.type(*step("3. Publish the new kubelet"))
     return packed.name.split("-")[1]
 
 
@@ -115,17 +97,11 @@ def agents(cluster):
     ]
 
 
-@pytest.mark.parametrize("release", LATER, ids=str)
-def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstation, release, reported, record_property):
+def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstation, reported, record_property):
     (upgrade_cloud, roll_back), (look,) = blocks(UPGRADING, "The cloud side"), blocks(UPGRADING, "See what runs where")
     wait_for_cloud(cluster, reported)
     released_path = workstation.type("echo $PATH").strip()
     build_and_publish(workstation)
-    if release == BY_HAND:
-        export, containerd = blocks("install.md", "Without a registry")[:2]  # as the release's image was loaded
-        workstation.type(f"git checkout configs; touch dist/*\n{export}")
-        cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
-        cluster.nodes["cloud-1"].type(containerd)
     workstation.type(f"PATH={released_path} {ROLLOUT}")
     wait_until(lambda: rollout(cluster).get("inProgress"), "the canary has started", 300, pause=1)
     revision = rollout(cluster)["revisionHash"]
@@ -138,8 +114,7 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
     assert (f"beehive:{VERSION}" in workstation.type(look), agents(cluster)) == (True, [reported] * 2)
 
     (upgrade_agents,) = blocks(UPGRADING, "Edge hosts")
-    if release != BY_HAND:
-        workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=500s")
+    workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=500s")
     record_property("transcript", workstation.type(upgrade_agents))
     entry = cluster.entries("agents")["edge-7"]
     assert (entry["phase"], entry["historicVersion"]) == ("Successful", f"v{reported}"), entry

@@ -404,14 +404,9 @@ ITSELF = {**TARGET, "imagePath": PACKAGED}
 def as_version(buildah: Buildah, source: str, version: str, directory: Path) -> str:
     """Build an image whose metadata declares this version, and return its name.
 
-    `source` is a target of the Dockerfile, or `released` for the program of the released tarball.
+    `source` is a target of the Dockerfile.
     """
-    if source == "released":
-        subprocess.run(["tar", "xf", released_tarball(), "-C", directory, "--strip-components=1"], check=True)
-        (directory / "Dockerfile").write_text(f"FROM scratch\nCOPY beehive {PACKAGED}\n")
-        buildah.build(directory, source)
-    else:
-        buildah.build(buildah.context(), source, "--target", source)
+    buildah.build(buildah.context(), source, "--target", source)
     (metadata,) = (buildah.mount(source) / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
     text = re.sub(r"^Version: .*$", f"Version: {version}", metadata.read_text(), count=1, flags=re.MULTILINE)
     (directory / "METADATA").write_text(text)
@@ -425,8 +420,6 @@ def as_version(buildah: Buildah, source: str, version: str, directory: Path) -> 
     [
         (edge_file, "agent"),
         pytest.param(edge_file, "installation-package", marks=pytest.mark.exhaustive),
-        pytest.param(edge_file, "released", marks=pytest.mark.exhaustive),
-        pytest.param(released_tarball, "agent", marks=pytest.mark.exhaustive),
         pytest.param(lambda: released_edge_file(LATER[-1]), "agent", id="latest release"),
     ],
 )
@@ -438,7 +431,7 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     old, image = packed().name.split("-")[-3], f"{registry.address}/beehive/installation-package"
     (tmp_path / "image").mkdir()
     buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
-    host, installer = bare(packed=packed), f"{UNPACK} && {INSTALL}" if packed is released_tarball else f"{FILE} install"
+    host, installer = bare(packed=packed), f"{FILE} install"
     code, output = host.try_script(joining(host, cluster, cluster.cloud.join_token(), installer))
     assert code == 0, output + host.explain()
     images = {"allow": [image], "insecureHosts": [registry.address]}

@@ -8,6 +8,7 @@ import yaml
 
 from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, encoded
 from tests import TOP
+from tests.support.fakes.jobs import AGENT
 from tests.support.fleets.real_agents import beehive
 from tests.support.manual.guides import titled
 
@@ -34,7 +35,7 @@ def test_plan_tries_the_policys_gate_as_the_cloud_would(own_apiserver, tmp_path)
     server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
     server.kubectl("wait", "--for=condition=Established", "crd", "--all")
     server.kubectl("apply", "-f", str(file))
-    inventory = encoded(Inventory(reboot_pending=True, allows_reboot=True, capabilities=("reboot",)))
+    inventory = encoded(Inventory(agent_version=AGENT, reboot_pending=True, allows_reboot=True))
     conditions = [{"type": kind, "status": "True"} for kind in ("Ready", AGENT_CONNECTED)]
     create("nodes", "edge-1", {"annotations": {INVENTORY: inventory}}, status={"conditions": conditions})
     create("namespaces/default/serviceaccounts", "default")

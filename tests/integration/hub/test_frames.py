@@ -10,7 +10,7 @@ from websockets.exceptions import ConnectionClosed
 
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
-from beehive.messages.tasks import CancelTask, ReportAck, SendSnapshot, StartTask
+from beehive.messages.tasks import CancelTask, ReportAck, StartTask
 from beehive.messages.uplink import CloudLost
 from tests.support.hub.channel import anyio_backend, closed
 from tests.support.hub.loopback import TASK, UID, Hub, edge, hub, raw, report
@@ -172,7 +172,7 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
         assert (await cloud.peers.receive(NodeOnline)).legacy
         second = msgspec.structs.replace(TASK, attempt=1)
         for body in (
-            TASK, TASK, CancelTask(job="job-1", uid=UID, attempt=0), SendSnapshot(job="job-1", uid=UID, attempt=0),
+            TASK, TASK, CancelTask(job="job-1", uid=UID, attempt=0),
             seen(1), TASK, second, second,
         ):  # fmt: skip
             await cloud.peers.send(SendToNode(node="edge-a", body=body))

@@ -13,7 +13,7 @@ from beehive_demo.cloud import Cloud
 from modules.edgehub.join import join
 from shipping.manifests import CHART
 from tests import TOP
-from tests.compat.released import LATER, Released
+from tests.compat.released import PREVIOUS, Released
 from tests.support.fleets.installed_chart import OWN, add_pod, helm, helm_install
 from tests.support.servers import versions
 from tests.support.servers.build import HELM, HELM_4
@@ -78,11 +78,10 @@ def site(request, own_apiserver, tmp_path):
         cloud.end()
 
 
-@pytest.mark.parametrize("release", [*(pytest.param(one, marks=EXHAUSTIVE) for one in LATER[:-1]), LATER[-1]], ids=str)
-def test_release_is_upgraded_in_place_and_rolled_back(site, release, tmp_path):
-    old = Released(release, tmp_path / "released")
+def test_release_is_upgraded_in_place_and_rolled_back(site, tmp_path):
+    old = Released(PREVIOUS, tmp_path / "released")
     site.install(chart=old.directory / "configs/helm/beehive")
-    first = site.start("old", old.beehive, "--set", "informer.watchTimeout=2s")
+    first = site.start("old", old.beehive)
     site.serves(first)
     ca, before = site.get("secret", "beehive-ca")["data"], site.webhooks()
 
@@ -90,8 +89,6 @@ def test_release_is_upgraded_in_place_and_rolled_back(site, release, tmp_path):
     site.helm(*UPGRADE)
     after = site.webhooks()
     assert [one["clientConfig"] for one in after] == [one["clientConfig"] for one in before]
-    if release.version in ("0.2.0", "0.3.0"):
-        wait_until(lambda: "cannot watch Secrets" in first.log.read_text(), "the right is gone", 60)
     first.wait_until_ready()
     restarted = site.start("restarted", old.beehive)
     first.end()
@@ -140,21 +137,6 @@ def test_helm_keeps_what_the_controller_and_the_autoscaler_write(site):
 
 
 @EXHAUSTIVE
-def test_released_autoscaler_and_overwritten_failure_policy(site, tmp_path):
-    old = Released(next(one for one in LATER if one.version == "0.3.0"), tmp_path / "released")
-    values = ("webhook.failurePolicy=Fail", "hub.replicas=2", "hub.autoscaling.enabled=true")
-    site.install(*values, chart=old.directory / "configs/helm/beehive")
-    site.server.kubectl("scale", "deployment", "beehive-hub", *OWN, "--replicas=8")
-    site.start("old", old.beehive).end()
-    assert [one["failurePolicy"] for one in site.webhooks()] == ["Ignore", "Ignore"]
-    forced = ("--force-conflicts",) if site.program == HELM_4 else ()
-    for arguments in ((*UPGRADE, *forced), UPGRADE, ("rollback", "beehive", "1")):
-        site.helm(*arguments)
-        assert [one["failurePolicy"] for one in site.webhooks()] == ["Fail", "Fail"]
-        assert site.get("deployment", "beehive-hub")["spec"]["replicas"] == 8
-
-
-@EXHAUSTIVE
 def test_address_from_the_settings_survives_an_upgrade(site):
     setting = "admission.register.url=https://127.0.0.1:9443/"
     site.install(f"config.{setting}")
@@ -173,7 +155,7 @@ def test_either_helm_upgrades_and_uninstalls_what_either_has_installed(site, ins
         )
         return {(one["kind"], one["metadata"]["name"]) for one in site.get(kinds)["items"]}
 
-    before, old = installed(), Released(LATER[-1], tmp_path / "released")
+    before, old = installed(), Released(PREVIOUS, tmp_path / "released")
     helm_install(site.server, tmp_path, chart=old.directory / "configs/helm/beehive", program=installer)
     site.serves(first := site.start("old", old.beehive))
     released = installed()

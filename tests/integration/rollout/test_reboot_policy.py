@@ -9,6 +9,7 @@ from beehive.api.objects.kinds import REBOOTS
 from beehive.api.objects.noderebootpolicy import PATH
 from beehive.api.objects.restored import ORIGINAL_UID
 from tests import TOP
+from tests.support.fakes.jobs import AGENT
 from tests.support.fakes.webhook import webhook
 from tests.support.fleets.real_agents import Fleet, beehive
 from tests.support.manual.guides import titled, type_guide
@@ -44,7 +45,7 @@ def test_policy_creates_a_job_and_its_stop_is_announced(own_apiserver, registry,
 
             stays_open = {"spec": {"template": {"onOffline": "Wait"}}}  # The Node has no agent.
             server.kubectl("patch", "nrp", "monthly", "--type=merge", "-p", json.dumps(stays_open))
-            inventory = Inventory(reboot_pending=True, allows_reboot=True, capabilities=("reboot",))
+            inventory = Inventory(agent_version=AGENT, reboot_pending=True, allows_reboot=True)
             fleet.add_node("edge-1", {}, {INVENTORY: encoded(inventory)})
             connected = {"status": {"conditions": [{"type": AGENT_CONNECTED, "status": "True"}]}}
             server.kubectl("patch", "node", "edge-1", "--subresource=status", "-p", json.dumps(connected))

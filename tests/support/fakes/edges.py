@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
+from beehive.api.nodes.inventory import Inventory
 from beehive.api.nodes.node import EDGE_LABEL
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
@@ -34,7 +35,7 @@ from modules.clients.certificates import Pair
 from modules.cloudhub.credentials import pki
 from modules.edgehub.client import Dial, Uplink, dial
 from modules.edgehub.reconnect import dial_order
-from tests.support.fakes.jobs import OLD, a_report, rolled_back, success
+from tests.support.fakes.jobs import AGENT, OLD, a_report, rolled_back, success
 
 _AGAIN = 0.1
 _DIALS = 32
@@ -222,8 +223,9 @@ class Edges:
             link.cut()
 
     async def _speak(self, node: str, link: Uplink) -> None:
-        """Periodically send a keepalive and all unacknowledged reports."""
+        """Send the inventory, and then periodically a keepalive and all unacknowledged reports."""
         with contextlib.suppress(UnavailableError):
+            await self._send_inventory(node)
             for turn in itertools.count():
                 if turn % self.settings.keepalive_every == 0:
                     await link.send(wire.keepalive(self._environment.new_id(), self._environment.now()))
@@ -233,6 +235,13 @@ class Edges:
                 if self.settings.dead_after and not await self._answers(link):
                     link.cut()
                     return
+
+    async def _send_inventory(self, node: str) -> None:
+        """Report the agent's version, and no target."""
+        inventory = Inventory(agent_version=AGENT)
+        await self._links[node].send(
+            wire.inventory_frame(inventory, self._environment.new_id(), self._environment.now())
+        )
 
     async def _answers(self, link: Uplink) -> bool:
         with contextlib.suppress(TimeoutError):

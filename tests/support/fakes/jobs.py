@@ -17,6 +17,7 @@ from beehive.api.objects.nodeupgradejob import (
 from beehive.environment import rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan import Fleet
+from tests import VERSION
 from tests.support.fakes.virtual_time import START as START_OF_TIME
 
 START = START_OF_TIME
@@ -69,7 +70,12 @@ def with_spec(job: NodeUpgradeJob, **changes: Any) -> NodeUpgradeJob:
     return msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, **changes), metadata=meta)
 
 
+AGENT, OLD_AGENT = f"v{VERSION}", "v0.8.0"
+"""The versions of today's agent, and of one that starts only its own upgrade."""
+
+
 def fleet(*online: str, open_since: float = HOUR_AGO, **more: Any) -> Fleet:
+    more.setdefault("agent_versions", dict.fromkeys(online, AGENT))
     return Fleet(online=frozenset(online), open_since=open_since, **more)
 
 

@@ -8,10 +8,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from beehive.api.nodes.inventory import Inventory, encoded
 from beehive.environment import Environment
 from beehive.message import Lagged
 from beehive.messages import wire
 from beehive.messages.fleet import (
+    InventoryReported,
     ListOnline,
     NodeMessage,
     NodeOffline,
@@ -23,9 +25,12 @@ from beehive.messages.fleet import (
     Session,
 )
 from beehive.messages.kubernetes import LeadershipChanged
-from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
+from beehive.messages.tasks import FEATURES, CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
+
+_INVENTORY = encoded(Inventory(agent_version="v1.0.0"))
+"""It has no real version, so that a release does not change the transcripts."""
 
 
 class Wire:
@@ -73,7 +78,7 @@ class MemoryHub:
     """A fake `cloudhub` module on a `Wire`."""
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged)
-    sends = (NodeOnline, NodeOffline, NodeMessage, PresenceChanged)
+    sends = (NodeOnline, InventoryReported, NodeOffline, NodeMessage, PresenceChanged)
     asks = ()
 
     def __init__(self, wire_: Wire) -> None:
@@ -108,8 +113,9 @@ class MemoryHub:
 
     def opened(self, node: str, epoch: int) -> None:
         assert self.endpoint is not None
-        self.sessions[node] = Session(node, epoch, self.wire.environment.now())
-        self.endpoint.publish(NodeOnline(node=node, epoch=epoch))
+        self.sessions[node] = Session(node, epoch, self.wire.environment.now(), features=FEATURES, inventory=_INVENTORY)
+        self.endpoint.publish(NodeOnline(node=node, epoch=epoch, features=FEATURES))
+        self.endpoint.publish(InventoryReported(node=node, epoch=epoch, inventory=_INVENTORY))
 
     def closed(self, node: str, epoch: int) -> None:
         found = self.sessions.get(node)

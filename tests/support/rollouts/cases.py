@@ -8,7 +8,7 @@ from tests.support.samples.noderollouts import CANARY, REST
 
 SOAK = 3600
 STOPPED, HEALTHY = {"state": "Down", "reason": "is stopped"}, {"state": "Healthy"}
-REGISTRY_DOWN = {"code": "CheckFailed", "reason": f"{TEMPORARY}the registry does not answer"}
+REGISTRY_DOWN = {"code": "CheckFailed", "reason": f"{TEMPORARY}the registry does not answer", "temporary": True}
 K3S_OLD, K3S_PATCH, K3S_NEW, K3S_NEXT = "v1.30.4+k3s1", "v1.30.5+k3s1", "v1.31.1+k3s1", "v1.32.0+k3s1"
 
 
@@ -27,8 +27,8 @@ def start(sim, *, stage=None, template=None, later=(REST,)):
     return sim
 
 
-def soaking(canaries="a", *, agent=CURRENT, **options):
-    sim = start(fleet(canaries, agent=agent), **options)
+def soaking(canaries="a", **options):
+    sim = start(fleet(canaries), **options)
     assert sim.status.reason == "Soaking"
     return sim
 

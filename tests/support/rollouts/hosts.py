@@ -1,38 +1,22 @@
 """The hosts of the rollout simulation: what each runs, which backups it keeps, and what its agent reports.
 
-The inventory comes from the agent's own functions. This file also runs on release 0.2.0, which has none.
+The inventory comes from the agent's own functions.
 """
 
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from beehive.api.nodes import inventory as inventory_api
-from beehive.api.nodes.inventory import Inventory, TargetInfo
-from beehive.messages.tasks import FEATURES
-from tests.compat.internals import internal
+from beehive.api.nodes.inventory import Counts, Health, Inventory, RunCounts, TargetInfo
+from modules.upgrader.attempt.operation import Operation
+from modules.upgrader.attempt.record import Plan
+from modules.upgrader.versions import provenance
+from modules.upgrader.versions.prune import versions_to_delete
+from tests.support.fakes.jobs import AGENT, OLD_AGENT
 
-try:
-    from modules.upgrader.versions import provenance
-except ImportError:
-    provenance = None
-
-try:
-    from modules.upgrader.attempt.operation import Operation
-
-    _ROLLBACK = {"operation": Operation.ROLLBACK}
-except ImportError:  # Releases up to 0.5.0.
-    _ROLLBACK = {"event": "Rollback"}
-
-Health = getattr(inventory_api, "Health", None)
-Counts = getattr(inventory_api, "Counts", None)
-Plan = internal("modules.upgrader.tool.record:Plan")
-versions_to_delete = internal("modules.upgrader.tool.prune:outdated")
-
-CURRENT, SECOND, FIRST = "current", "0.2.0", "0.1.0"
-FIFTH, SIXTH = "0.5.0", "0.6.0"
-"""The agents. That of 0.6.0 has no counts, and that of 0.5.0 cannot say what happens around a target. That of 0.2.0
-reports only versions, and that of 0.1.0 nothing."""
+CURRENT, TOO_OLD, SECOND, FIRST, UPSTREAM = AGENT, OLD_AGENT, "v0.1.0", None, "EdgeCore"
+"""The agents. That of the second release reports only versions, and calls itself v0.1.0. That of the first and
+KubeEdge's own EdgeCore report nothing."""
 BY_ROLLOUT, BY_UNDO, BY_HAND = "rollout", "undo", "hand"
 EXIT = "exited with code 3"
 BROKER = "broker"
@@ -74,26 +58,25 @@ class Program:
         self.health = {"state": "Healthy"}
         self.since, self.failures, self.failed_after, self.answer = Counter(), 0, 0, None
         self.changes.append(Change(old, version, by))
-        about = (_ROLLBACK if rollback else {}) | ({"origin": origin} if origin else {})
+        about = ({"operation": Operation.ROLLBACK} if rollback else {}) | ({"origin": origin} if origin else {})
         self.plans.append(
             Plan(uid="", from_version=old, to_version=version, old_digest="", new_digest="", backup=old, **about)
         )
         self.backups = [old, *(one for one in self.backups if one != old)]
-        last = provenance.find_installation(self.plans) if provenance else None
+        last = provenance.find_installation(self.plans)
         pruned = versions_to_delete(self.backups, {old, version, *([last.way_back] if last else [])})
         self.backups = [one for one in self.backups if one not in pruned]
 
 
 @dataclass
 class Host:
-    agent: str
+    agent: str | None
     programs: dict[str, Program]
     state: str = "Up"
     """The `Health.host` that today's agent reports."""
     steady_since: int = 1
     has_kubernetes: bool = False
     """Whether its default target carries the Kubernetes version, as K3s does."""
-    features: tuple[str, ...] = FEATURES
     past: dict = field(default_factory=dict)
     usual_absence: int = 0
 
@@ -108,8 +91,8 @@ class Host:
             program.since["seconds" if runs else "away"] += seconds
 
     def answer(self) -> None:
-        for program in self.programs.values() if Counts else ():
-            program.answer = inventory_api.RunCounts(
+        for program in self.programs.values():
+            program.answer = RunCounts(
                 since=Counts(**program.since),
                 past=Counts(**self.past),
                 failures=program.failures,
@@ -120,26 +103,28 @@ class Host:
         return self.programs[target or "edgecore"]
 
     def inventory(self, asked_at: float = 0.0) -> Inventory | None:
-        if self.agent == FIRST:
+        if self.agent in (FIRST, UPSTREAM):
             return None
         targets = tuple(self._target(name, program, asked_at) for name, program in self.programs.items())
-        return Inventory(capabilities=self.features, targets=targets, default_target="edgecore")
+        return Inventory(agent_version=self.agent, targets=targets, default_target="edgecore")
 
     def _target(self, name: str, program: Program, asked_at: float) -> TargetInfo:
         more = {}
-        if self.agent in (CURRENT, SIXTH, FIFTH) and provenance:
+        if self.agent != SECOND:
             more = {
                 "backups": tuple(program.backups),
                 "installation": provenance.find_installation(program.plans),
                 "withdrawn": provenance.find_withdrawn(program.plans, program.version),
             }
-        if self.agent in (CURRENT, SIXTH, FIFTH) and Health:
-            around = {"host": self.state, "steady_since": self.steady_since if asked_at else 0}
-            if self.agent == CURRENT and Counts:
-                counts = program.answer if asked_at else None
-                around |= {"counts": counts, "usual_absence": self.usual_absence, "is_new": not self.past}
-            is_reported = self.agent != FIFTH and "host" in Health.__struct_fields__
-            more["health"] = Health(**program.health, asked_at=asked_at or 0, **(around if is_reported else {}))
+            more["health"] = Health(
+                **program.health,
+                asked_at=asked_at or 0,
+                host=self.state,
+                steady_since=self.steady_since if asked_at else 0,
+                counts=program.answer if asked_at else None,
+                usual_absence=self.usual_absence,
+                is_new=not self.past,
+            )
         if self.has_kubernetes and name == "edgecore":
             more["kubernetes"] = True
         return TargetInfo(name=name, version=program.version, shown_by_node=name == "edgecore", **more)

@@ -1,17 +1,13 @@
 """A Hypothesis state machine that interleaves a rollout with everything that an operator or another tool can do.
 
 Its oracle knows what the operator did and what the simulated hosts run. It never reads a job or a record to excuse the
-rollout. `python -m tests.support.rollouts.machine FAULT…` prints which invariant each set of operations breaks, which
-is how the machine is shown to find the faults of release 0.2.0.
+rollout.
 """
 
 import contextlib
-import json
-import sys
 
-from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from msgspec.structs import replace
 
 from beehive.api.nodes.inventory import inventory_of
@@ -19,15 +15,11 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback
 from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError
+from beehive_cli.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollouts.hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND
-from tests.support.rollouts.simulation import HOLD, RolloutSimulation, job_size, record_patch
+from tests.support.rollouts.hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO
+from tests.support.rollouts.simulation import HOLD, RolloutSimulation, job_size
 from tests.support.samples.noderollouts import REST
-
-try:
-    from beehive_cli.rollout import actions
-except ImportError:  # Releases up to 0.5.0.
-    from modules.console.rollout import actions
 
 VERSIONS = (OLD, NEW, "v1.24.0", "v1.25.0")
 NAMES = tuple(f"edge-{number}" for number in range(5))
@@ -44,19 +36,6 @@ EDITS = st.sampled_from(
 _TRUE, _UNDONE = "RolledBack is true of the hosts", "an undone release is not installed without a retry"
 NO_LATER_STAGE = "no later stage starts while an earlier one's failure is visible on a host"
 NO_BLIND_PASS = "a stage does not pass with crashed nodes, even if their agents are lost"
-FAULTS = {
-    "job rollback during the soak": ("a stage passes only while a node runs the release", "roll_back_by_job approve"),
-    "edit, approve and undo": (_TRUE, "edit_template approve undo"),
-    "job clean-up and undo": (_TRUE, "delete_jobs undo"),
-    "undo and edit": (_UNDONE, "undo edit_template"),
-    "restore after an undo": (_UNDONE, "undo restore"),
-    "smaller stage": ("no node beyond an unapproved stage gets the release", "resize suspend"),
-    "revert in Git": ("Ready is true of the hosts", "set_version"),
-    "rollback by hand": ("a node that was rolled back by hand is left alone", "approve roll_back_on_host wait"),
-    "retry of a rollout's job": ("a job keeps its failures", "break_host approve retry_job"),
-    "cordoned neighbour": ("the disruption budget is kept", "cordon edit_template approve"),
-}
-"""By fault of release 0.2.0, the invariant that it breaks and the operations that it takes."""
 
 
 def operation(**strategies):
@@ -77,22 +56,21 @@ def operation(**strategies):
 class Operator(RuleBasedStateMachine):
     """One rollout over five hosts. Its first stage has a size and needs an approval."""
 
-    OPERATIONS = INVARIANT = None
+    OPERATIONS = None
     """The only operations to use and the only invariant to check, or None for all."""
 
     @initialize(
         program=st.sampled_from([None, BROKER]),
         on_failure=st.sampled_from([api.HALT, api.ROLL_BACK]),
         size=st.integers(1, 3),
-        old_agents=st.sets(NAME, max_size=2),
         pause=PAUSE,
     )
-    def create(self, program, on_failure, size, old_agents, pause):
+    def create(self, program, on_failure, size, pause):
         sim = self.sim = RolloutSimulation()
         self.sizes = job_size(2)
         self.sizes.__enter__()
         for number, name in enumerate(NAMES):
-            sim.add_node(name, agent=SECOND if name in old_agents else CURRENT, site="ab"[number % 2], region="north")
+            sim.add_node(name, site="ab"[number % 2], region="north")
         stages = [{"name": "canary", "size": size, "soakSeconds": 3, "approval": "Manual"}, REST]
         template = {"target": program, "timeoutSeconds": 86400, "verify": {"timeoutSeconds": 86400}}
         sim.apply(selector={"matchLabels": {"region": "north"}}, template=template, stages=stages, onFailure=on_failure)
@@ -152,7 +130,7 @@ class Operator(RuleBasedStateMachine):
     # ---- the invariants ---------------------------------------------------------------------------------------------
 
     def require(self, holds, invariant):
-        assert holds or self.INVARIANT not in (None, invariant), invariant
+        assert holds, invariant
 
     def check_start(self, job, name):
         sim = self.sim
@@ -202,7 +180,7 @@ class Operator(RuleBasedStateMachine):
         ]
         self.require(self.is_approved or not needing, "a stage passes only with its approval")
         running = [name for name in self.sim.nodes if self.program(name).version == self.version]
-        in_doubt = self.changed_unseen | (set(NAMES) - self.sim.online)
+        in_doubt = set(NAMES) - self.sim.online
         self.require(running or in_doubt, "a stage passes only while a node runs the release")
         self.require(len(self.crashed_canaries()) <= self.tolerated(), NO_BLIND_PASS)
 
@@ -211,7 +189,7 @@ class Operator(RuleBasedStateMachine):
         for job in sim.jobs.values():
             self.require(job.status.failed >= self.job_failures.get(job.metadata.uid, 0), "a job keeps its failures")
             self.job_failures[job.metadata.uid] = job.status.failed
-        if sim.in_flight() or self.changed_unseen:
+        if sim.in_flight():
             return
         known = [name for name in NAMES if self.is_known(name)]
         if status.phase == api.ROLLED_BACK:
@@ -231,9 +209,6 @@ class Operator(RuleBasedStateMachine):
         if set(selected) <= set(known):
             updated = sum(self.program(name).version == version for name in selected)
             self.require(status.updated == updated, "the counts equal the hosts' state")
-
-    changed_unseen = frozenset()
-    """The hosts that were changed with keadm too recently for an older agent's report to be believed."""
 
     def pass_time(self, turns):
         sim = self.sim
@@ -277,7 +252,7 @@ class Operator(RuleBasedStateMachine):
     @operation()
     def retry(self):
         self.pass_time(None)
-        if not self.sim.in_flight() and not self.changed_unseen and self.request(actions.retry):
+        if not self.sim.in_flight() and self.request(actions.retry):
             left_by_rollback = set(filter(self.has_release, NAMES)) if self.is_undone else set()
             self.is_undone = False
             self.begin_attempt()
@@ -337,7 +312,6 @@ class Operator(RuleBasedStateMachine):
     def wait(self):
         self.pass_time(2)
         self.sim.now += 600
-        self.changed_unseen = frozenset(self.changed_unseen - self.sim.online)
 
     # ---- jobs -------------------------------------------------------------------------------------------------------
 
@@ -369,7 +343,6 @@ class Operator(RuleBasedStateMachine):
         if is_idle and self.is_known(name) and self.has_release(name) and program.changes[-1].old in program.backups:
             sim.change_on_host(name, program.changes[-1].old, self.target, rollback=True)
             sim.publish(name)
-            self.changed_unseen |= {name} if sim.hosts[name].agent != CURRENT or not record_patch else set()
 
     @operation(name=NAME)
     def relabel(self, name):
@@ -381,7 +354,7 @@ class Operator(RuleBasedStateMachine):
         """Only today's agent keeps its record, so only its Node is deleted."""
         if name not in self.sim.nodes:
             self.sim.register(name, site="a", region="north")
-        elif self.sim.hosts[name].agent == CURRENT:
+        else:
             del self.sim.nodes[name]
 
     @operation(name=NAME)
@@ -392,7 +365,7 @@ class Operator(RuleBasedStateMachine):
     def crash(self, nth, restarts, loses_agent):
         """Have the target exit on an upgraded host whose agent can tell. Its Node stays Ready."""
         sim, busy = self.sim, {entry.node_name for _, entry in self.sim.in_flight()}
-        names = [name for name in NAMES if self.has_release(name) and sim.hosts[name].agent == CURRENT]
+        names = [name for name in NAMES if self.has_release(name)]
         if names and (name := names[nth % len(names)]) not in busy:
             program = self.program(name)
             program.crash(sim.now, restarts=restarts)
@@ -418,21 +391,3 @@ class Operator(RuleBasedStateMachine):
     def cordon(self, name):
         if name in self.sim.nodes and all(entry.node_name != name for _, entry in self.sim.in_flight()):
             self.sim.set_cordon(name, not self.sim.nodes[name].spec.unschedulable)
-
-
-def find_violation(invariant, operations, examples=500):
-    """Return the invariant if these operations can break it, or else an empty string."""
-    machine = type("Operator", (Operator,), {"INVARIANT": invariant, "OPERATIONS": operations.split()})
-    limits = settings(
-        max_examples=examples, stateful_step_count=12, deadline=None, derandomize=True, database=None,
-        phases=[Phase.generate], suppress_health_check=list(HealthCheck), report_multiple_bugs=False,
-    )  # fmt: skip
-    try:
-        run_state_machine_as_test(machine, settings=limits)
-    except AssertionError as error:
-        return str(error).partition("\n")[0] or "an assertion without a message"
-    return ""
-
-
-if __name__ == "__main__":
-    json.dump({fault: find_violation(*FAULTS[fault]) for fault in sys.argv[1:] or FAULTS}, sys.stdout, indent=1)

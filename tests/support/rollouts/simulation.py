@@ -1,7 +1,7 @@
 """A cluster in memory that runs the rollout planner and the task manager's real planner in turns.
 
 Each turn stores what the planner returns, as the modules do. Every start of a node is checked against the promises of
-docs/tasks/rollouts.md, from this file's own bookkeeping. This file also runs on the source of release 0.2.0.
+docs/tasks/rollouts.md, from this file's own bookkeeping.
 """
 
 import os
@@ -17,7 +17,7 @@ import jsonpatch
 import msgspec
 from msgspec.structs import replace
 
-from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, encoded
+from beehive.api.nodes.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, encoded
 from beehive.api.nodes.node import Node, NodeCondition, NodeSpec, is_ready
 from beehive.api.objects import noderollout as api
 from beehive.api.objects.meta import ObjectMeta
@@ -26,13 +26,20 @@ from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUp
 from beehive.api.values.version import is_newer, same
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
-from beehive.messages.tasks import FEATURES, TaskReport
+from beehive.messages.tasks import TaskReport
 from modules.rollout.plan import jobs as job_rules
 from modules.rollout.plan.events import events
 from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observed
-from modules.rollout.plan.nodes.claims import claims
+from modules.rollout.plan.nodes.claims import Claims, claims
+from modules.rollout.plan.nodes.classify import Indexes
 from modules.rollout.plan.planner import decide
+from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
+from modules.taskmanager.cloud.features.images.rules import DigestFacts, registry_to_query
+from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
+from modules.taskmanager.cloud.rules.commands import start_task
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
+from modules.taskmanager.cloud.rules.result import OK, Ok
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, a_report, rolled_back, success
 from tests.support.rollouts.hosts import (
     BROKER,
@@ -40,30 +47,12 @@ from tests.support.rollouts.hosts import (
     BY_ROLLOUT,
     BY_UNDO,
     CURRENT,
-    FIFTH,
-    SIXTH,
-    Health,
+    SECOND,
+    UPSTREAM,
     Host,
     Program,
 )
 from tests.support.samples.noderollouts import decoded, manifest
-
-try:
-    from modules.rollout.plan.nodes.claims import Claims
-    from modules.rollout.plan.nodes.classify import Indexes
-    from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
-    from modules.taskmanager.cloud.features.images.rules import DigestFacts, registry_to_query
-    from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts
-    from modules.taskmanager.cloud.rules.commands import start_task
-    from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
-    from modules.taskmanager.cloud.rules.result import OK, Ok
-except ImportError:  # Release 0.2.0.
-    from modules.taskmanager.cloud.plan.commands import start_task
-    from modules.taskmanager.cloud.plan.cordon import Change, Owner, cordon_of, patch_of
-
-    from modules.taskmanager.cloud.plan.phases import registry_to_query
-
-    record_patch = None
 
 HOLD, ORIGINAL_UID = "beehive/hold", "beehive/original-uid"
 
@@ -89,7 +78,7 @@ class Started(NamedTuple):
 class RolloutSimulation:
     """Nodes, hosts, rollouts and jobs. `rollout` is the rollout named north."""
 
-    checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" and record_patch is not None
+    checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1"
     """Whether each decision is compared with one made without indexes. `make test-all` always does that."""
 
     def __init__(self, count: int = 0) -> None:
@@ -132,7 +121,7 @@ class RolloutSimulation:
         self._checks: dict[str, dict[str, CheckResult]] = {}
         self._reports: dict[str, dict[str, tuple[TaskReport, ...]]] = {}
         self._sessions: dict[str, Session] = {}
-        self._claims = Claims() if record_patch else None
+        self._claims = Claims()
         self._indexes: dict[str, Indexes] = {}
         self._last_fleet: tuple[dict[str, Node], set[str]] = {}, set()
         self._uids = 0
@@ -331,23 +320,23 @@ class RolloutSimulation:
 
     def reconcile(self, writes: int = 1000, jobs: list[NodeUpgradeJob] | None = None) -> None:
         """Run the rollout planner on these jobs, by default the stored ones, and crash after so many writes."""
-        claimed = self._follow_fleet() if record_patch else claims(self.rollouts.values(), self.nodes)
+        claimed = self._follow_fleet()
         assert not self.checks_cache or claimed == claims(self.rollouts.values(), self.nodes)
         for name, rollout in list(self.rollouts.items()):
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
-            observed = replace(observed, reported=self.reported) if Health else observed
+            observed = replace(observed, reported=self.reported)
             observed = replace(observed, since=self.leads_since) if self.leads_since else observed
             if self.look_up:
                 observed = replace(observed, lookups={key: self.look_up(key) for key in self._lookups.get(name, ())})
-            indexes = [self._indexes[rollout.metadata.uid]] if record_patch else []
+            indexes = [self._indexes[rollout.metadata.uid]]
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed, *indexes)
             if self.checks_cache:
                 empty = Indexes()
                 assert decision == decide(rollout, known, claimed[rollout.metadata.uid], observed, empty)
                 assert decision.status.phase == api.INVALID or indexes[0].states.nodes == empty.states.nodes
-            self._lookups[name] = getattr(decision, "lookups", ())
+            self._lookups[name] = decision.lookups
             effects = list(self._effects(rollout, decision))
             for effect in effects[:writes]:
                 effect()
@@ -365,8 +354,8 @@ class RolloutSimulation:
         self._lookups.clear()
 
     def _ask_hosts(self, result: Any) -> None:
-        for name, request in getattr(result, "health_requests", ()):
-            assert self.hosts[name].agent in (CURRENT, SIXTH, FIFTH), "an older agent would not understand it"
+        for name, request in result.health_requests:
+            assert self.hosts[name].agent not in (SECOND, UPSTREAM), "an older agent would not understand it"
             if request.needs_answer and name not in self.silent:
                 self._asked_at[name] = request.sent_at
                 self.hosts[name].answer()
@@ -375,7 +364,7 @@ class RolloutSimulation:
         """Bring the sessions' inventories up to date. An answer does not outlive its session."""
         self._asked_at = {name: at for name, at in self._asked_at.items() if name in self.online}
         self.reported = {name: self.reported.get(name, "") for name in self.online}
-        for name in self.online - self.silent if Health else ():
+        for name in self.online - self.silent:
             if inventory := self.hosts[name].inventory(self._asked_at.get(name, 0.0)):
                 self.reported[name] = encoded(inventory)
 
@@ -402,7 +391,7 @@ class RolloutSimulation:
 
     def _store(self, rollout: NodeRollout, status: RolloutStatus) -> None:
         self.events += [one.reason for one in events(rollout, status)]
-        annotations = {ORIGINAL_UID: rollout.metadata.uid} if record_patch and self.keeps_records else {}
+        annotations = {ORIGINAL_UID: rollout.metadata.uid} if self.keeps_records else {}
         meta = replace(rollout.metadata, annotations=annotations | (rollout.metadata.annotations or {}))
         self.rollouts[rollout.metadata.name] = replace(rollout, metadata=meta, status=status)
 
@@ -431,8 +420,7 @@ class RolloutSimulation:
         status, stage = self.rollouts[rollout.metadata.name].status, job.metadata.labels[api.STAGE_LABEL]
         assert not rollout.spec.suspend
         assert (stage == api.ROLLBACK_STAGE) == (status.failure is not None)
-        if record_patch:  # 0.2.0 used the name of a deleted job again.
-            assert job.metadata.name not in [one.metadata.name for one in self.created], "a name is used once"
+        assert job.metadata.name not in [one.metadata.name for one in self.created], "a name is used once"
         for row in status.stages if stage not in (api.ROLLBACK_STAGE, api.CATCH_UP_STAGE) else ():
             if stage == row.name:
                 break
@@ -441,16 +429,14 @@ class RolloutSimulation:
     def manage_jobs(self) -> None:
         """Run the task manager's planner, and store its statuses."""
         jobs = {job.metadata.uid: job for job in self.jobs.values()}
-        features = {name: self.hosts[name].features for name in self.online}
-        fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=features)
         self._sessions = {
-            name: self._sessions.get(name) or Session(name, 1, self.now, features=FEATURES)
+            name: self._sessions.get(name) or Session(name, 1, self.now, self.hosts[name].agent == UPSTREAM)
             for name in self.online
-            if self.hosts[name].inventory()
         }
         self._receive_inventories()
         sessions = {name: replace(one, inventory=self.reported[name]) for name, one in self._sessions.items()}
-        fleet = replace(fleet, sessions=sessions) if record_patch else fleet
+        versions = {name: None if one.legacy else self.hosts[name].agent for name, one in sessions.items()}
+        fleet = Fleet(sessions, {}, HOUR_AGO, agent_versions=versions, sessions=sessions)
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
         planned = plan(jobs, self.nodes, fleet, self._updates(jobs), self.now)
         self._reports = {}
@@ -466,14 +452,9 @@ class RolloutSimulation:
 
     def _updates(self, jobs) -> PendingUpdates:
         """Return the planner's input, in which every lookup and prefetch has succeeded."""
-        found, done = (Ok({"amd64": self.digest}), OK) if record_patch else ({"amd64": self.digest}, "")
-        digests = {uid: found for uid, job in jobs.items() if registry_to_query(job)}
-        prefetches = {uid: dict.fromkeys(self.online, done) for uid, job in jobs.items() if job.spec.prefetch}
-        if record_patch:
-            return PendingUpdates(reports=self._reports, facts=[DigestFacts(digests), PrefetchFacts(prefetches)])
-        return PendingUpdates(
-            reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""), prefetches=prefetches
-        )
+        digests = {uid: Ok({"amd64": self.digest}) for uid, job in jobs.items() if registry_to_query(job)}
+        prefetches = {uid: dict.fromkeys(self.online, OK) for uid, job in jobs.items() if job.spec.prefetch}
+        return PendingUpdates(reports=self._reports, facts=[DigestFacts(digests), PrefetchFacts(prefetches)])
 
     def _patch_nodes(self) -> None:
         """Cordon and uncordon the Nodes, with the task manager's own patches."""
@@ -487,7 +468,7 @@ class RolloutSimulation:
             has_succeeded = entry and entry.phase == "Successful"
             success = Change(entry.historic_version, entry.current_version, job.spec.target) if has_succeeded else None
             if operations := patch_of(node, owner, success):
-                operations += record_patch(node, owner, self._find_entry) if record_patch and self.keeps_records else ()
+                operations += record_patch(node, owner, self._find_entry) if self.keeps_records else ()
                 plain = {"spec": {}} | msgspec.to_builtins(node)
                 patch = [{"op": one.op, "path": one.path, "value": one.value} for one in operations]
                 self.nodes[name] = msgspec.convert(jsonpatch.apply_patch(plain, patch), Node)
@@ -571,18 +552,20 @@ class RolloutSimulation:
             return replace(unchanged, code="AlreadyAtVersion")
         if is_newer(old, spec.version) and not spec.allow_downgrade:
             return replace(unchanged, code="Newer")
-        is_rollback = spec.rollback or getattr(spec, "rollback_keeping_data", False)
+        is_rollback = spec.rollback or spec.rollback_keeping_data
         if is_rollback and spec.version not in program.backups:
             return replace(unchanged, code="CheckFailed", reason=f"There is no backup of {spec.version}")
         if name in self.failing and not is_rollback:
             return unchanged
         by = BY_HAND if api.UID_LABEL not in (job.metadata.labels or {}) else BY_UNDO if is_rollback else BY_ROLLOUT
-        origin = getattr(spec, "origin", None) if self.keeps_records else None
+        origin = spec.origin if self.keeps_records else None
         self._install(name, spec.target, spec.version, by, rollback=is_rollback, origin=origin)
         return success(from_version=old, to_version=spec.version, **about)
 
     def _install(self, name: str, target: str | None, version: str, by: str, **more: Any) -> None:
         self.hosts[name].program(target).install(version, by, **more)
+        if target == AGENT_TARGET:
+            self.hosts[name].agent = version
         self.show_version(name)
 
     def show_version(self, name: str) -> None:

@@ -18,7 +18,7 @@ from modules.inventory.changes import inventory_patch
 from modules.rules.attention import Objects, find_problems
 from modules.taskmanager.cloud.features.cordon.rules import _record
 from modules.taskmanager.cloud.rules.summary import counted
-from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
+from tests.support.fakes.jobs import AGENT, NEW, OLD, START, a_job, a_node, an_entry, with_status
 from tests.support.samples.noderollouts import decoded, manifest
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
@@ -31,7 +31,7 @@ CRASHED = Health(state="Down", host="Up", reason="it has exited", failure="exit 
 def host(name="a", health=UP, *, version=OLD, left=None, returned=-DAY, record=None, **meta):
     """Return a Node. One whose agent has `left` is switched off, unless it is said to be `ready`."""
     target = TargetInfo(name="app", version=version, health=health, kubernetes=True)
-    annotations = {INVENTORY: encoded(Inventory(targets=(target,), default_target="app"))}
+    annotations = {INVENTORY: encoded(Inventory(agent_version=AGENT, targets=(target,), default_target="app"))}
     if record:
         installation = Installation(rollout="north", uid="north", ended=THEN, **record)
         annotations[INSTALLATION] = msgspec.json.encode(installation).decode()

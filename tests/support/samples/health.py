@@ -1,7 +1,7 @@
 """Inventories of a host whose one target has a health."""
 
 from beehive.api.nodes.inventory import Health, Inventory, TargetInfo, encoded
-from tests.support.fakes.jobs import OLD
+from tests.support.fakes.jobs import AGENT, OLD
 
 EXIT = "exited with code 3"
 WELL = Health(state="Healthy", host="Up", usual_absence=0, is_new=True)
@@ -12,4 +12,4 @@ DEGRADED = Health(state="Degraded", reason="fails probe ready")
 
 def inventory(health=WELL, version=OLD, name="broker", **more):
     target = TargetInfo(name=name, version=version, health=health, **more)
-    return encoded(Inventory(targets=(target,), default_target=name, allows_reboot=True))
+    return encoded(Inventory(agent_version=AGENT, targets=(target,), default_target=name, allows_reboot=True))

@@ -1,4 +1,4 @@
-"""Manifests of NodeRollouts, valid and invalid. Tests also import this with the source of release 0.2.0."""
+"""Manifests of NodeRollouts, valid and invalid."""
 
 from typing import Any
 

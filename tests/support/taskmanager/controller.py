@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api.nodes.inventory import Inventory, encoded, inventory_of
 from beehive.api.nodes.node import CORDON, HISTORY, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -16,6 +17,7 @@ from beehive.environment import Environment, rfc3339
 from beehive.message import Request
 from beehive.messages.drain import ListReplicas
 from beehive.messages.fleet import (
+    InventoryReported,
     ListOnline,
     NodeMessage,
     NodeOffline,
@@ -45,10 +47,10 @@ from beehive.messages.kubernetes import (
     SwapTurn,
     Unreachable,
 )
-from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
+from beehive.messages.tasks import FEATURES, CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
-from tests.support.fakes.jobs import NEW, OLD
+from tests.support.fakes.jobs import AGENT, NEW, OLD
 from tests.support.fakes.kubernetes import Store
 from tests.support.fakes.peers import Peers, alone
 from tests.support.tools.waiting import until
@@ -212,13 +214,24 @@ class ControllerHarness:
 
     # ---- the hub and the nodes ---------------------------------------------------------------------------------
 
-    def connect(self, *nodes: str, legacy: bool = False, features: tuple[str, ...] = ()) -> None:
-        """Start a new session for each node."""
+    def connect(self, *nodes: str, legacy: bool = False, agent: str | None = AGENT, reports: bool = True) -> None:
+        """Start a new session for each node. `agent` is the agent's version, or None for the first release's."""
+        features = () if legacy or agent is None else FEATURES
         for node in nodes:
             self._epoch += 1
             self.sessions[node] = Session(node, self._epoch, self.environment.now(), legacy, features)
             if hasattr(self, "peers"):
                 self.peers.publish(NodeOnline(node=node, epoch=self._epoch, legacy=legacy, features=features))
+            if features and reports:
+                self.report_agent(node, agent)
+
+    def report_agent(self, node: str, agent: str = AGENT) -> None:
+        """Have the node's session report the inventory that its Node has, with this version of the agent."""
+        stored = inventory_of(self.store.nodes[node]) if node in self.store.nodes else None
+        inventory = encoded(msgspec.structs.replace(stored or Inventory(), agent_version=agent))
+        session = self.sessions[node] = msgspec.structs.replace(self.sessions[node], inventory=inventory)
+        if hasattr(self, "peers"):
+            self.peers.publish(InventoryReported(node=node, epoch=session.epoch, inventory=inventory))
 
     def disconnect(self, *nodes: str) -> None:
         for node in nodes:

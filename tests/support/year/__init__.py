@@ -5,9 +5,8 @@ health monitor over `unit`, a model of systemd that `tests/e2e/hosts/test_ordina
 `life` is what happens to the hosts, and `year` publishes the releases and keeps the score.
 `unattended` adds the reboot policy, the notifier and the monthly kernels.
 
-    python -m tests.support.year [--hosts N] [--days N] [--release 0.5.0] SEED...
+    python -m tests.support.year [--hosts N] [--days N] SEED...
 
 To add something that happens to hosts, write a coroutine and list it in `life.HABITS`. Releases arrive through a
-channel. To deliver them in another way, give `Year` another `publish`, such as `set_version`. Everything except the
-channel and `unattended` also runs on the source of release 0.5.0.
+channel. To deliver them in another way, give `Year` another `publish`, such as `set_version`.
 """

@@ -6,7 +6,6 @@ import json
 import tempfile
 from pathlib import Path
 
-from tests.compat.released import RELEASES, Released
 from tests.support.year.year import Year
 
 
@@ -16,17 +15,11 @@ def main():
     parser.add_argument("--hosts", type=int, default=200)
     parser.add_argument("--days", type=int, default=365)
     parser.add_argument("--years", type=int, default=1, help="from 3 on, one host returns from a warehouse")
-    parser.add_argument("--release", choices=["0.5.0"], help="run the source of this release instead")
     options = parser.parse_args()
     for seed in options.seeds:
         with tempfile.TemporaryDirectory() as name:
-            if options.release:
-                release = next(release for release in RELEASES if release.version == options.release)
-                arguments = ("--hosts", options.hosts, "--days", options.days, seed)
-                line = Released(release, Path(name)).run("tests.support.year", *arguments).strip()
-            else:
-                score = Year(seed, Path(name), hosts=options.hosts, days=options.days, years=options.years).run()
-                line = json.dumps({"seed": seed} | dataclasses.asdict(score))
+            score = Year(seed, Path(name), hosts=options.hosts, days=options.days, years=options.years).run()
+            line = json.dumps({"seed": seed} | dataclasses.asdict(score))
         print(line, flush=True)  # noqa: T201
 
 

@@ -92,17 +92,13 @@ class ObservedService:
 
     def stop_agent(self):
         """Return whether the agent announces a shutdown."""
-        return self.monitor.note_stop() if hasattr(self.monitor, "note_stop") else False
+        return self.monitor.note_stop()
 
     def connect(self, hub_age=None):
-        if hasattr(self.monitor, "note_session"):
-            self.monitor.note_session(hub_age)
-        else:  # Releases up to 0.6.0.
-            self.monitor.forget_questions()
+        self.monitor.note_session(hub_age)
 
     def disconnect(self):
-        if hasattr(self.monitor, "note_lost_session"):
-            self.monitor.note_lost_session(is_planned=False)
+        self.monitor.note_lost_session(is_planned=False)
 
     def boot(self):
         self._host.boots += 1

@@ -2,7 +2,7 @@
 
 Nothing here knows a threshold of the product. The judge is this file's own record of what the release has caused.
 
-    python -m tests.support.year.generated [--release 0.6.0] [--first SEED] COUNT
+    python -m tests.support.year.generated [--first SEED] COUNT
 """
 
 import argparse
@@ -18,7 +18,6 @@ from random import Random
 from typing import NamedTuple
 
 from beehive.api.objects import noderollout as api
-from tests.compat.released import RELEASES, Released
 from tests.support.fakes.virtual_time import virtual_environment
 from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year.agent import TARGET
@@ -339,18 +338,12 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.support.year.generated", description=__doc__)
     parser.add_argument("count", type=int)
     parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--release", choices=["0.5.0", "0.6.0"], help="run the source of this release instead")
     options = parser.parse_args()
-    if options.release:
-        release = next(release for release in RELEASES if release.version == options.release)
-        with tempfile.TemporaryDirectory() as name:
-            text = Released(release, Path(name)).run(__spec__.name, "--first", options.first, options.count)
-    else:
-        figures = measure(range(options.first, options.first + options.count)).items()
-        misses = [f"{goal}: {json.dumps(case)}" for goal, cases in figures if isinstance(cases, list) for case in cases]
-        text = "\n".join(
-            [*misses, json.dumps({goal: len(cases) if isinstance(cases, list) else cases for goal, cases in figures})]
-        )
+    figures = measure(range(options.first, options.first + options.count)).items()
+    misses = [f"{goal}: {json.dumps(case)}" for goal, cases in figures if isinstance(cases, list) for case in cases]
+    text = "\n".join(
+        [*misses, json.dumps({goal: len(cases) if isinstance(cases, list) else cases for goal, cases in figures})]
+    )
     print(text.strip())  # noqa: T201
 
 

@@ -15,7 +15,6 @@ from beehive.environment import rfc3339
 from beehive.errors import UnavailableError
 from beehive.messages.host import RunStep
 from beehive.messages.tasks import (
-    FEATURES,
     PrefetchReport,
     PrefetchTask,
     ReportAck,
@@ -23,10 +22,11 @@ from beehive.messages.tasks import (
     StartTask,
     WatchHealth,
 )
+from modules.taskmanager.edge.reports import final
+from modules.taskmanager.edge.state import Attempt
 from modules.upgrader.attempt.kind import run_guarded
 from modules.upgrader.versions import provenance
-from tests.compat.released import source_is_at_least
-from tests.support.fakes.jobs import a_report, result, rolled_back, success
+from tests.support.fakes.jobs import AGENT, a_report, result, rolled_back, success
 from tests.support.rollouts.hosts import BY_ROLLOUT, Program
 from tests.support.year.agent import TARGET, ObservedService
 
@@ -289,7 +289,7 @@ class Host:
     def _observe(self):
         self._cancel("observation")
         health = self.service.observe(is_changing=self._is_replacing)
-        is_settled = health.state == "Healthy" and getattr(health, "host", "Up") == "Up"
+        is_settled = health.state == "Healthy" and health.host == "Up"
         if not is_settled or self._loop.time() < self._alert_until:
             self._after(self.service.monitor.interval, "observation", self._observe)
         state = health, self.program.version, self.is_reboot_pending
@@ -308,7 +308,7 @@ class Host:
             health=health,
         )
         inventory = Inventory(
-            capabilities=FEATURES,
+            agent_version=AGENT,
             targets=(target,),
             default_target=TARGET,
             allows_reboot=True,
@@ -432,12 +432,7 @@ def _about(task):
 
 
 def _with_failure(report, task, outcome):
-    """Return the report with the failure as the agent sends it. From 0.9.0 on, it converts a temporary fault's code."""
-    if not source_is_at_least("0.9.0"):
-        return replace(report, code=outcome.code, reason=outcome.reason)
-    from modules.taskmanager.edge.reports import final  # noqa: PLC0415 - old releases have it elsewhere
-    from modules.taskmanager.edge.state import Attempt  # noqa: PLC0415
-
+    """Return the report with the failure as the agent sends it. It converts a temporary fault's code."""
     sent = final(Attempt(spec=task.spec, **_about(task)), outcome.code, outcome.reason)
     return replace(report, code=sent.code, reason=sent.reason, temporary=sent.temporary)
 

@@ -2,7 +2,7 @@
 
 They test the sentence "Nothing needs a person". The judge knows only what has really happened to the hosts.
 
-    python -m tests.support.year.operated [--release 0.8.0] [--first SEED] COUNT
+    python -m tests.support.year.operated [--first SEED] COUNT
 """
 
 import argparse
@@ -23,7 +23,6 @@ from beehive.messages.kubernetes import DeleteJob
 from beehive.messages.rollouts import RolloutsChanged
 from beehive_cli.job import actions as job_actions
 from beehive_cli.rollout import actions
-from tests.compat.released import RELEASES, Released
 from tests.support.fakes.jobs import a_report, result, with_spec
 from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year import views
@@ -451,13 +450,7 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.support.year.operated", description=__doc__)
     parser.add_argument("count", type=int)
     parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--release", choices=["0.8.0"], help="run the source of this release instead")
     options = parser.parse_args()
-    if options.release:
-        release = next(release for release in RELEASES if release.version == options.release)
-        with tempfile.TemporaryDirectory() as name:
-            print(Released(release, Path(name)).run(__spec__.name, "--first", options.first, options.count))  # noqa: T201
-        return
     cases = []
     for seed in range(options.first, options.first + options.count):
         cases.append(run_case(seed))

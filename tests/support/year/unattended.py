@@ -1,4 +1,4 @@
-"""The year's reboot policy and notifier, and the kernel updates that give them work. Release 0.5.0 has none of this."""
+"""The year's reboot policy and notifier, and the kernel updates that give them work."""
 
 import asyncio
 

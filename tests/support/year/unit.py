@@ -4,12 +4,7 @@ import itertools
 import json
 import signal
 
-from modules.upgrader.host.services import systemd
-
-try:
-    from modules.upgrader.host.services import run_ends
-except ImportError:  # Release 0.5.0.
-    run_ends = None
+from modules.upgrader.host.services import run_ends, systemd
 
 _RUNS = itertools.count(1)
 _NO_SUCH_PROCESS = 2**23

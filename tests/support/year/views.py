@@ -1,25 +1,21 @@
-"""Ask `status`, the page, the doctor and the chat about a simulated cluster. This also runs on release 0.8.0."""
+"""Ask `status`, the page, the doctor and the chat about a simulated cluster."""
 
 import asyncio
 from types import SimpleNamespace
 
 import msgspec
 
+from beehive.api.nodes.stray_agents import decode_strays
 from beehive.api.objects.kinds import UPGRADES
 from beehive_cli.doctor.checks import unattended as doctor
 from beehive_cli.doctor.findings import Check
+from beehive_cli.status.cluster_state import CloudRecords
 from beehive_cli.status.render import summarize
 from beehive_cli.ui.cluster import Snapshot
 from beehive_cli.ui.views.fleet import Fleet
 from modules.clients.kube.responses import Reply
 from modules.informer.config import Config
 from modules.rules.attention import Objects
-
-try:
-    from beehive.api.nodes.stray_agents import decode_strays
-    from beehive_cli.status.cluster_state import CloudRecords
-except ImportError:  # Release 0.8.0.
-    CloudRecords = None
 
 _GROUPS = {"RollbackFailed": "Broken", "Lost": "Broken"}
 
@@ -33,8 +29,6 @@ def _read_status(cloud, stored):
     objects = Objects(
         nodes=cloud.store.nodes, jobs=list(cloud.store.jobs.values()), rollouts=list(cloud.rollouts.values())
     )
-    if CloudRecords is None:
-        return summarize(objects, {}, "none", now)
     records = _records(stored)
     return summarize(msgspec.structs.replace(objects, strays=records.strays), records, now)
 
@@ -69,8 +63,9 @@ def _is_told(problem, alerts):
 
 
 def _ask_page(cloud, stored):
-    more = {"records": _records(stored)} if CloudRecords else {}
-    snapshot = Snapshot(nodes=cloud.store.nodes, jobs=cloud.store.jobs, rollouts=cloud.rollouts, **more)
+    snapshot = Snapshot(
+        nodes=cloud.store.nodes, jobs=cloud.store.jobs, rollouts=cloud.rollouts, records=_records(stored)
+    )
     items = Fleet()(snapshot, {}, cloud.environment.now())["attention"]
     return [f"{item['name'] if item['view'] else item['title']} {item['text']}" for item in items]
 

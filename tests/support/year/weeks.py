@@ -4,8 +4,8 @@ Beyond the habits of `generated`, they have bursts, weekends, shared outages, ha
 and faults that begin late. Half of them have one of the `pasts`. The judge knows only what has happened to the hosts,
 and what the chat has received.
 
-    python -m tests.support.year.weeks [--release 0.7.0] [--first SEED] COUNT > FILE
-    python -m tests.support.year.weeks --compare FILE_OF_0.7.0 FILE...
+    python -m tests.support.year.weeks [--first SEED] COUNT > FILE
+    python -m tests.support.year.weeks --compare FILE...
 """
 
 import argparse
@@ -27,7 +27,6 @@ from beehive.api.objects import noderollout as api
 from modules.notifier.config import Config
 from modules.notifier.module import Notifier
 from modules.rollout import config as rollout_config
-from tests.compat.released import RELEASES, Released, source_is_at_least
 from tests.support.samples.noderollouts import REST, decoded, manifest
 from tests.support.year import generated, pasts
 from tests.support.year.agent import TARGET
@@ -266,8 +265,7 @@ class WeekFleet(GeneratedFleet):
         self._wakeups |= times
 
     async def _query(self, _):
-        series = tuple(f'ALERTS{{node="{host.name}"}}' for host in self.cloud.hosts.values() if host.alerts)
-        return series if source_is_at_least("0.8.0") else ", ".join(series)
+        return tuple(f'ALERTS{{node="{host.name}"}}' for host in self.cloud.hosts.values() if host.alerts)
 
     async def _keep_outages(self, random):
         interval = spread(random, 2 * DAY, 30 * DAY)
@@ -459,15 +457,9 @@ def main():
     parser.add_argument("count", type=int, nargs="?", default=100)
     parser.add_argument("--compare", type=Path, nargs="+", help="print the measures of these earlier outputs")
     parser.add_argument("--first", type=int, default=0)
-    parser.add_argument("--release", choices=["0.7.0", "0.8.0"], help="run the source of this release instead")
     options = parser.parse_args()
     if options.compare:
         print(compare(options.compare))  # noqa: T201
-        return
-    if options.release:
-        release = next(release for release in RELEASES if release.version == options.release)
-        with tempfile.TemporaryDirectory() as name:
-            print(Released(release, Path(name)).run(__spec__.name, "--first", options.first, options.count))  # noqa: T201
         return
     cases = []
     for seed in range(options.first, options.first + options.count):

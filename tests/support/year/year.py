@@ -10,25 +10,18 @@ from unittest import mock
 
 from beehive.api.objects import noderollout as api
 from beehive.errors import RejectedError
+from beehive_cli.rollout import actions
 from modules.informer import node_metrics
+from modules.informer.failed_nodes import count_failed_nodes
 from modules.rollout import metrics
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.samples.noderollouts import REST, decoded, manifest
-from tests.support.year import life
+from tests.support.year import life, warehouse
 from tests.support.year.agent import TARGET
 from tests.support.year.channel import Channel
 from tests.support.year.cloud import Cloud
 from tests.support.year.host import CRASHES_LATE, CUTS_NETWORK, DAY, HOUR, KEEPS_EXITING, Host
-
-try:
-    from beehive_cli.rollout import actions
-except ImportError:  # Releases up to 0.5.0.
-    from modules.console.rollout import actions
-
-try:
-    from tests.support.year.unattended import Unattended, kernel_updates
-except ImportError:  # Release 0.5.0 has no channels, reboot policies or notifier.
-    Unattended = None
+from tests.support.year.unattended import Unattended, kernel_updates
 
 NAME = "fleet"
 RELEASES = 12
@@ -85,7 +78,7 @@ def _create_rollout(year, version, **spec):
 
 
 def set_version(year, version):
-    """Publish a release as a commit in Git does. Release 0.5.0 knows no other way."""
+    """Publish a release as a commit in Git does."""
     if NAME in year.cloud.rollouts:
         year.cloud.edit_template(NAME, version=version)
     else:
@@ -124,11 +117,9 @@ class Year:
 
     def __init__(self, seed, directory, *, hosts=200, days=365, years=1, habits=life.HABITS, publish=None):
         self.seed, self.directory, self._size = seed, directory, hosts
-        self._habits = (*habits, kernel_updates) if Unattended else habits
-        self._publish = publish or (move_channel if Unattended else set_version)
+        self._habits = (*habits, kernel_updates)
+        self._publish = publish or move_channel
         if years > 1:
-            from tests.support.year import warehouse  # noqa: PLC0415 - released sources run only one year
-
             self._habits += warehouse.HABITS
         self.years, self.one_year = years, days * DAY
         self.length = years * self.one_year
@@ -161,9 +152,8 @@ class Year:
         self.cloud = Cloud(virtual_environment())
         self.cloud.on_rollout = self._note_status
         self.cloud.channel = Channel(self) if self._publish is move_channel else None
-        if Unattended:
-            self.unattended = Unattended(self)
-            self.cloud.further_modules = self.unattended.modules
+        self.unattended = Unattended(self)
+        self.cloud.further_modules = self.unattended.modules
         for number in range(self._size):
             name, random = f"edge-{number:03}", Random(f"{self.seed} {number}")
             self.cloud.register_node(name)
@@ -259,16 +249,11 @@ class Year:
         rollouts, nodes = [self.rollout], self.cloud.store.nodes
         stopped = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
         yield "beehive_rollouts", {key: value for key, value in metrics.by_phase(rollouts).items() if key[0] in stopped}
-        obstructed = getattr(metrics, "obstructed", None) or metrics.held  # Its name up to release 0.6.0.
-        yield "beehive_rollouts_held", obstructed(rollouts)
+        yield "beehive_rollouts_held", metrics.obstructed(rollouts)
         states = (labels for node in nodes.values() for labels in node_metrics.health_states(node))
         yield "beehive_target_health_nodes", {labels: 1 for labels in states if labels[1] in ("Down", "Unhealthy")}
-        if hasattr(metrics, "behind"):  # Release 0.5.0 has neither.
-            from modules.informer.failed_nodes import count_failed_nodes  # noqa: PLC0415
-
-            yield "beehive_rollout_nodes_behind", metrics.behind(rollouts)
-            yield "beehive_failed_nodes", count_failed_nodes(self.cloud.store.jobs.values(), nodes)
-        if Unattended:
-            status = self.unattended.policies["monthly"].status
-            yield "beehive_reboot_policies", {(status.phase,): status.phase in ("Stopped", "Invalid")}
-            yield "beehive_reboot_policy_hosts", {("stuck",): status.stuck}
+        yield "beehive_rollout_nodes_behind", metrics.behind(rollouts)
+        yield "beehive_failed_nodes", count_failed_nodes(self.cloud.store.jobs.values(), nodes)
+        status = self.unattended.policies["monthly"].status
+        yield "beehive_reboot_policies", {(status.phase,): status.phase in ("Stopped", "Invalid")}
+        yield "beehive_reboot_policy_hosts", {("stuck",): status.stuck}

@@ -6,8 +6,6 @@ A message separates remarks with semicolons, and each is known by its first word
 import re
 from collections.abc import Sequence
 
-from msgspec import UNSET, UnsetType
-
 from beehive.api.nodes.installed_release import TEMPORARY
 from beehive.api.objects.remarks.codes import NAMED_IN_TEXT, Remark, RemarkCode, combined
 from beehive.api.objects.remarks.fitting import shorter_forms
@@ -108,10 +106,3 @@ def _shortened_cause(cause: str, room: int) -> str:
 def write_temporary_fault(cause: str) -> str:
     """Return the message of a failed check by which a cloud up to 0.8.0 knows that the fault may pass."""
     return TEMPORARY + cause
-
-
-def read_temporary_fault(message: str, is_temporary: bool | UnsetType) -> str | None:
-    """Return the cause of a failed check if it is temporary. Only for an agent up to 0.8.0 does the text decide."""
-    if is_temporary is UNSET:
-        is_temporary = message.startswith(TEMPORARY)
-    return message.removeprefix(TEMPORARY) if is_temporary else None

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 
 from beehive.api.nodes.inventory import connection_of, inventory_of, is_connected
-from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_edge, is_etcd
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.objects import noderollout
 from beehive.api.objects.etcd import TURN_KEY, Turn, decode_turn
 from beehive.api.objects.nodeupgradejob import API_VERSION, PLURAL
@@ -18,6 +18,7 @@ from beehive_cli.doctor.checks.cluster import Cluster, Object, at
 from beehive_cli.doctor.checks.installation import EDGE_LABEL, NODES, why_not_ready
 from beehive_cli.doctor.findings import Check, Finding
 from beehive_cli.etcd import status as etcd_report
+from beehive_cli.status.old_agents import read_repository, upgrade_command
 from modules.etcdmanager.decide.voter_checks import COUNTING
 from modules.etcdmanager.publish.report import Report
 from modules.rules.attention import Topic
@@ -75,18 +76,15 @@ async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node]
         if inventory is None:
             without_inventory.append(node.metadata.name)
         elif inventory.agent_version and is_newer(cluster.version, clean_version(inventory.agent_version)):
-            upgradable.append(node.metadata.name)
+            upgradable.append(node)
     findings = []
     if without_inventory:
         message = f"no job can upgrade the old agent on {some(without_inventory)}; the installer's Pod replaces it"
         findings.append(check.warning(message, install))
     if upgradable:
-        allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
-        image = allowed[0] if allowed else "REPOSITORY"
-        selector = EDGE_LABEL if all(map(is_edge, connected)) else "kubernetes.io/os=linux"
-        job = f"--target beehive --version v{cluster.version} --image {image} --selector {selector}"
-        fix = f"beehive job create agents {job}"
-        findings.append(check.warning(f"the agent is older than {cluster.version} on {some(upgradable)}", fix))
+        fix = upgrade_command(upgradable, cluster.version, await read_repository(cluster.client, cluster.namespace))
+        names = some([node.metadata.name for node in upgradable])
+        findings.append(check.warning(f"the agent is older than {cluster.version} on {names}", fix))
     return findings
 
 

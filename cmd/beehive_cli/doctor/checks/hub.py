@@ -13,7 +13,6 @@ from cryptography import x509
 from beehive.api.nodes.certificates import YEAR
 from beehive.api.nodes.inventory import Inventory, inventory_of, is_connected
 from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node
-from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from beehive_cli.display.formatting import parse_time, until
@@ -26,6 +25,7 @@ from modules.cloudhub.credentials.trust import problems
 from modules.edgehub import renewal, untrusted
 from modules.edgehub.clock import hub_time
 from modules.edgehub.identity import About
+from modules.rules.agent_versions import has_old_agent
 
 _SOON = 30 * 86400
 """Seconds before its end from which a certificate is reported. With the default lifetimes, it is overdue by then."""
@@ -227,7 +227,7 @@ def _of_nodes(cluster: Cluster, check: Check, nodes: Iterator[Node]) -> Iterator
 
 
 def _renewed_by(node: Node, inventory: Inventory, begins: float, ends: float) -> float:
-    """Return when a host is overdue. One that is off, or has an agent up to 0.8.0, is so only in the last tenth."""
-    if inventory.certificate_begins and is_connected(node) and is_newer(inventory.agent_version, "v0.8.0"):
+    """Return when a host is overdue. One that is off, or whose agent is too old, is so only in the last tenth."""
+    if inventory.certificate_begins and is_connected(node) and not has_old_agent(inventory):
         return renewal.due(About(node.metadata.name, begins=begins, ends=ends), 1.0)
     return ends - (ends - begins) / 10

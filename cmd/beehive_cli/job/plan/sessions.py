@@ -6,16 +6,16 @@ from datetime import datetime
 
 from beehive.api.nodes.inventory import connection_of, inventory_of, is_connected
 from beehive.api.nodes.node import Node
-from beehive.messages.tasks import FEATURES
+from modules.rules.agent_versions import PREVIOUS_RELEASE
 from modules.taskmanager.cloud.plan import Fleet
 
 
 def fleet_of(nodes: Mapping[str, Node]) -> Fleet:
     """Return the fleet that the Nodes describe. A node about which nothing is recorded counts as connected."""
     lost = {name: _last_seen(node) for name, node in nodes.items() if absence(node)}
-    features = {name: _features(node) for name, node in nodes.items() if name not in lost}
+    versions = {name: _agent_version(node) for name, node in nodes.items() if name not in lost}
     # The hub counts as open for a long time, and there is no grace period, so an absent node is offline at once.
-    return Fleet(online=features.keys(), lost=lost, open_since=1.0, offline_after=0.0, features=features)
+    return Fleet(online=versions.keys(), lost=lost, open_since=1.0, offline_after=0.0, agent_versions=versions)
 
 
 def absence(node: Node) -> str:
@@ -35,7 +35,8 @@ def _last_seen(node: Node) -> float:
     return 0.0
 
 
-def _features(node: Node) -> tuple[str, ...]:
+def _agent_version(node: Node) -> str | None:
     if inventory := inventory_of(node):
-        return inventory.capabilities
-    return () if is_connected(node) else FEATURES  # Only the first release's agent connects without an inventory.
+        return inventory.agent_version
+    # Only the first release's agent connects without an inventory.
+    return None if is_connected(node) else PREVIOUS_RELEASE

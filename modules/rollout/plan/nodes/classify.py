@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes import installed_release
 from beehive.api.nodes.installed_release import Installation
-from beehive.api.nodes.inventory import inventory_of, running_version
+from beehive.api.nodes.inventory import running_version
 from beehive.api.nodes.node import Node, hold_of, is_ready, readiness_stamp, ready_changed_at
 from beehive.api.nodes.rollout_records import reason_of
 from beehive.api.objects import noderollout as api
@@ -24,7 +24,6 @@ from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.values.version import is_newer, same
-from beehive.messages.tasks import TaskSpec, required_features
 from modules.rollout.plan import retries, servers
 from modules.rollout.plan.follow.via import Via
 from modules.rollout.plan.jobs import OwnedJob
@@ -34,7 +33,7 @@ from modules.rollout.plan.nodes.observe import JobEntry, ObservedNode
 from modules.rollout.plan.nodes.spread import place_of
 from modules.rollout.plan.nodes.state_index import Classified, Pool, StateIndex
 from modules.rollout.plan.revision import as_revision, is_part_of, list_failed_predecessors, was_changed_by_hand
-from modules.rules import skew
+from modules.rules import agent_versions, skew
 from modules.rules.selection import matches
 from modules.rules.soak.presence import Presence
 
@@ -52,7 +51,7 @@ RETURNED = "Returned"
 CHANGED = "ChangedByHand"
 """The node had the version until something other than a rollout took it off."""
 DECLINED = "Declined"
-"""The node was skipped for a reason that another job would meet too."""
+"""The node was skipped for a reason that another job would meet too, or its agent is too old."""
 HELD = "Held"
 """An operator has put a hold on the Node."""
 NEWER = "Newer"
@@ -221,6 +220,11 @@ class Snapshot:
         may_start = seen.is_ready or self.template.starts_not_ready() or self.needs_repair(seen)
         return name in self.observed.online and may_start
 
+    def needs_newer_agent(self, name: str) -> bool:
+        """Return whether the node's inventory shows that a job would skip it. It then takes no place in a stage."""
+        version = self.nodes[name].agent_version
+        return version is not None and not agent_versions.can_run(self.template, version)
+
     def needs_repair(self, seen: ObservedNode) -> bool:
         """Return whether one of the `failed_predecessors` has left the target faulty on a host that is there."""
         return self._is_left_by_predecessor(seen) and seen.has_faulty_target and seen.presence is Presence.PRESENT
@@ -324,6 +328,8 @@ class Snapshot:
         """Say why a node has failed or was skipped."""
         record = self.nodes[name].record
         unstarted = self.find_unstarted(name)
+        if self.state_of(name) == DECLINED and self.needs_newer_agent(name):
+            return f"{ReasonCode.AGENT_TOO_OLD}: {agent_versions.TOO_OLD}; {agent_versions.SEE_STATUS}"
         if cause := self.explain_skew(name):
             return cause
         if unstarted and unstarted.entry.phase != job_api.PENDING:
@@ -476,6 +482,8 @@ class Snapshot:
         is_newer_now = not self.template.allow_downgrade and self._is_newer(seen.version)
         if is_newer_now and not self.may_return(name):
             return NEWER, None
+        if self.needs_newer_agent(name):
+            return DECLINED, None
         if state := self._classify_skew(seen):
             return state, None
 
@@ -505,7 +513,8 @@ class Snapshot:
             ReasonCode.NO_SUCH_TARGET: False,
             ReasonCode.TEMPORARY_FAILURE: seen.is_skip_recent,
             ReasonCode.VERSION_SKEW: self._has_skew(seen),
-            ReasonCode.AGENT_TOO_OLD: seen.is_skip_recent or self._lacks_features(seen),
+            ReasonCode.AGENT_TOO_OLD: seen.is_skip_recent
+            or not agent_versions.can_run(self.template, seen.agent_version),
         }
         return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
 
@@ -518,11 +527,6 @@ class Snapshot:
         if servers.explain_lead(self.template, seen.node, self.control_plane):
             return True
         return seen.is_skip_recent and not servers.shows_all_skew(self.template, seen.node, self.control_plane)
-
-    def _lacks_features(self, seen: ObservedNode) -> bool:
-        inventory = inventory_of(seen.node)
-        spec = TaskSpec(version=self.status.version, image="", target=self.template.target or "")
-        return inventory is None or not set(required_features(spec)).issubset(inventory.capabilities)
 
 
 def is_in_scope(node: Node, stage: api.Stage) -> bool:

@@ -13,7 +13,15 @@ from msgspec.structs import replace
 
 from beehive.api.earlier.rollouts import infer_record
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
-from beehive.api.nodes.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
+from beehive.api.nodes.inventory import (
+    INVENTORY,
+    Health,
+    TargetInfo,
+    history_of,
+    is_connected,
+    running_version,
+    target_of,
+)
 from beehive.api.nodes.node import Node, has_cordon, is_ready
 from beehive.api.nodes.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.objects import nodeupgradejob as job_api
@@ -25,6 +33,7 @@ from beehive.environment import parse_time
 from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Observed, earliest
+from modules.rules.agent_versions import TOO_OLD, has_old_agent, is_too_old
 from modules.rules.health import health_of, latest_inventory
 from modules.rules.kubeadm import upgrades_control_plane
 from modules.rules.soak.presence import Presence, find_presence, is_absent, judge_absence
@@ -61,7 +70,9 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     withdrawn: str = ""
     """The version from which somebody last rolled the node back, without a rollout."""
     health: Health | None = None
-    """The health of `version` on this node, or None if its agent is too old to report it."""
+    """The health of `version` on this node, or None if nothing reports one, as with KubeEdge's EdgeCore."""
+    agent_version: str | None = None
+    """The version of its agent, or None without an inventory."""
     can_answer: bool = False
     """Whether that is from the agent's current session."""
     presence: Presence = Presence.PRESENT
@@ -88,6 +99,11 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def has_cordon(self) -> bool:
         return has_cordon(self.node)
+
+    @property
+    def has_counts(self) -> bool:
+        """Whether its agent counts the target's failures in a way that can be compared."""
+        return self.health is not None and self.health.keeps_counts and not is_too_old(self.agent_version)
 
     @property
     def is_soaking(self) -> bool:
@@ -243,6 +259,7 @@ def _observe_node(
     is_in_doubt = record is not None and target is not None and not same(target.version, version)
     settles_later = freshness.settles_at > observed.now
     health, can_answer = _find_health(node, wanted, version, record, observed)
+    inventory = latest_inventory(node, observed.reported.get(node.metadata.name, ""))
     return ObservedNode(
         node=node,
         version=version,
@@ -255,6 +272,7 @@ def _observe_node(
         backups=target.backups if target and freshness.is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
         health=health,
+        agent_version=inventory.agent_version if inventory else None,
         can_answer=can_answer,
         presence=find_presence(node, health, has_reported=bool(observed.reported.get(node.metadata.name))),
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
@@ -268,34 +286,44 @@ def _find_health(
 ) -> tuple[Health | None, bool]:
     """Return the target's health, and whether the agent can be asked for it now.
 
-    The health is None if the agent is too old to report it. Only the first release's agent has no inventory.
+    A missing health is unknown, which holds up a soak. None does not, and is for a host that has no agent to report
+    one, or whose agent has no target at all.
     """
     meta = node.metadata
     reported = observed.reported.get(meta.name, "")
     inventory = latest_inventory(node, reported)
 
-    # An agent that knows the named target, or has reported health before, is not too old. Its missing health is
-    # unknown, which holds up a soak, whereas None does not.
     if inventory is None:
-        if wanted or _has_lost_inventory(node, record, observed):
+        if wanted or is_connected(node) or _has_lost_inventory(node, record, observed):
             return Health(reason="its inventory is missing or damaged"), False
         return None, False
     target = inventory.target(wanted)
     health = health_of(node, wanted, reported)
     if target is None:
-        if wanted or any(listed.health for listed in inventory.targets):
+        if wanted or inventory.targets:
             return Health(reason="its agent no longer reports the target"), False
         return None, False
 
+    # An old agent proves nothing, but a target that it reports as broken stays so.
+    if has_old_agent(inventory):
+        unknown = _as_unknown(health or Health(), TOO_OLD)
+        if health and health.is_broken:
+            return replace(unknown, state=health.state, reason=health.reason), False
+        return unknown, False
+
     # The health of another version says nothing about this one.
     if health and target.version and target.version != version and not same(target.version, version):
-        unknown = Health(reason=f"its agent reports {target.version}", host=health.host)
-        return replace(unknown, usual_absence=health.usual_absence, is_new=health.is_new), bool(reported)
+        return _as_unknown(health, f"its agent reports {target.version}"), bool(reported)
     return health, bool(reported and health)
 
 
+def _as_unknown(health: Health, reason: str) -> Health:
+    """Return an unknown health that keeps what the agent says about its host's presence and habits."""
+    return Health(reason=reason, host=health.host, usual_absence=health.usual_absence, is_new=health.is_new)
+
+
 def _has_lost_inventory(node: Node, record: Installation | None, observed: Observed) -> bool:
-    """Return whether a node without a usable inventory may have had one, so that its agent is not merely too old.
+    """Return whether a node without a usable inventory may have had one, so that it is not merely without an agent.
 
     That is so if the annotation is damaged, or if the Node was created again after its last attempt and its agent is
     not connected.
@@ -437,7 +465,7 @@ def _find_withdrawn(
 ) -> str:
     """Return the version from which the node was last rolled back, unless a rollout did that.
 
-    An agent that lists its backups reports that version itself. For an older agent it is inferred from the Node's
+    An agent that lists its backups reports that version itself. For any other host it is inferred from the Node's
     history, if the last line there is a downgrade to the present `version`. The result is empty if there is none.
     """
     if target and target.backups is not None:

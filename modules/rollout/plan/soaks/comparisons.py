@@ -42,8 +42,11 @@ def list_unchanged(snapshot: Snapshot) -> list[str]:
 
 def list_witnesses(snapshot: Snapshot) -> list[str]:
     """Return those of them that can be asked for their failures. What an abandoned release does excuses nothing."""
-    healths = ((name, snapshot.nodes[name].health) for name in list_unchanged(snapshot))
-    return [name for name, health in healths if health and health.keeps_counts and not snapshot.find_way_back(name)]
+    return [
+        name
+        for name in list_unchanged(snapshot)
+        if snapshot.nodes[name].has_counts and not snapshot.find_way_back(name)
+    ]
 
 
 def update(snapshot: Snapshot) -> dict[str, Comparison]:
@@ -167,8 +170,6 @@ class _Judge:
         """Blame the release unless each new failure has an excuse. An excuse does not end an earlier blame."""
         assert health.counts
         has_unanswered = len(others) < len(self._others)
-        # An agent of 0.7.0 counts no failures by kind, which does not show that it has had none.
-        others = [other for other in others if other.counts and other.counts.since.detailed_seconds]
         witnesses, for_outage = (peers, failure_history.NOT_COMPARED) if peers else (others, failure_history.SHARED)
         shared = dict(entry.shared)
         needs_person = entry.needs_person

@@ -33,8 +33,6 @@ _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
 _MAX_DELAY = 3650 * running_time.DAY
 """A host can report counts whose soak would end beyond any date."""
-_CHECKPOINTS = 20
-"""How often in a soak the status notes that the cloud still observes the hosts that have no counts."""
 _DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.EXCUSED, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
 _OPEN = (*_DOUBTS, Finding.AWAY, Finding.ASKED, Finding.RUNNING)
 
@@ -66,7 +64,6 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
         # The hosts that can answer must do so once more before the stage passes.
         asked_from = max(earliest_end, (parse_time(row.asked_time) or now) - _ANSWER_DELAY)
         evidence = of_stage(snapshot, row, share, verdicts | _find_stale(evidence, asked_from))
-    row = _note_checkpoint(snapshot, stage, row) if judge.uses_clocks else row
     row = replace(row, ready_marks=judge.marks.by_name)
     soak = _Soak(snapshot, stage, _record(evidence, row, end), evidence, earliest_end, end)
     if failure := evidence.find_failure(row.name) or _check_queries(snapshot, stage, parse_time(row.soak_start_time)):
@@ -125,12 +122,6 @@ def _find_stale(evidence: Evidence, asked_from: float) -> dict[str, Verdict]:
     return stale
 
 
-def _note_checkpoint(snapshot: Snapshot, stage: Stage, row: StageStatus) -> StageStatus:
-    observed = snapshot.observed
-    oldest = max(int(observed.since), observed.now - max(_ANSWER_DELAY, stage.soak_seconds / _CHECKPOINTS))
-    return replace(row, observed_time=rfc3339(observed.now)) if parse_time(row.observed_time) < oldest else row
-
-
 def _record(evidence: Evidence, row: StageStatus, end: float) -> StageStatus:
     """Return the row with what the next pass and the operator need of the evidence."""
     bad = evidence.find(Finding.BAD)
@@ -152,7 +143,7 @@ def _describe_gaps(evidence: Evidence, unproved: Sequence[str]) -> str:
     """Say what the soak has not observed."""
     healths = {name: evidence.snapshot.nodes[name].health for name in evidence.verdicts}
     gaps = (
-        ("the target's health, as the agent is too old", [name for name, health in healths.items() if health is None]),
+        ("the target's health, which is not reported", [name for name, health in healths.items() if health is None]),
         ("the target's health, which is unknown", unproved),
         (
             "probes that already failed",

@@ -14,7 +14,7 @@ from beehive.environment import parse_time, rfc3339
 from modules.rollout.plan.nodes.classify import Snapshot
 from modules.rollout.plan.nodes.observe import ObservedNode
 from modules.rollout.plan.soaks import comparisons
-from modules.rollout.plan.soaks.old_agents import Reader, Reading, time_recovery
+from modules.rollout.plan.soaks.progress import find_progress, time_recovery
 from modules.rules.health import NOT_CONNECTED
 from modules.rules.soak import failure_history, readiness, running_time
 from modules.rules.soak.presence import Presence
@@ -22,7 +22,7 @@ from modules.rules.soak.presence import Presence
 UNANSWERED = "its agent has not answered"
 _HAVE_PASSED = (HEALTHY, UNHEALTHY)
 """The states of a target whose probes have passed, even if an outage makes them fail now."""
-_MAX_TIMED = 500
+_MAX_REMEMBERED = 500
 """About how many hosts of a stage the status remembers. In a larger stage they are a sample."""
 
 
@@ -130,9 +130,7 @@ def judge_after_stage(snapshot: Snapshot, name: str, row: StageStatus, stored: N
     if health.owes_counts and seen.can_answer and not health.is_broken:
         return Verdict(Finding.DOWN, verdict.reason, 0.0, stored)
     now = snapshot.observed.now
-    memory, due = time_recovery(
-        stored or NodeSoak(name=name, failed_at=int(now)), seen, health, snapshot.longest_soak, now
-    )
+    memory, due = time_recovery(stored or NodeSoak(name=name, failed_at=int(now)), health, snapshot.longest_soak, now)
     is_recovering = seen.can_answer and seen.is_soaking and health.is_working
     if memory.recovered or (is_recovering and health.asked_at >= due):
         memory = NodeSoak(name=name, failed_at=memory.failed_at, recovered=True)
@@ -155,13 +153,9 @@ class SoakJudge:
         self._start = row.soak_start_time or ""
         self._stored = {memory.name: memory for memory in row.soaks or ()}
         self._unhealthy = frozenset(row.unhealthy_nodes or ())
-        self._stride = 2 ** max(0, math.ceil(math.log2(len(names) / _MAX_TIMED)))
-        observed_at = parse_time(row.observed_time)
-        unobserved_from = observed_at if 0 < observed_at < int(snapshot.observed.since) else None
-        self._reader = Reader(length, self._now, unobserved_from)
+        self._stride = 2 ** max(0, math.ceil(math.log2(len(names) / _MAX_REMEMBERED)))
         self.suspected: list[str] = []
         """The nodes whose agents are asked at once, because the Node was not Ready or the host has booted."""
-        self.uses_clocks = False
         self._running = Verdict(Finding.RUNNING, due=end)
         others = (snapshot.nodes[name] for name in comparisons.list_unchanged(snapshot))
         soaking = (snapshot.nodes[name].node for name in names)
@@ -224,28 +218,26 @@ class SoakJudge:
 
     def _judge_proof(self, name: str, seen: ObservedNode, start: str, *, is_suspected: bool) -> Verdict:
         end = self._end if start == self._start else parse_time(start) + self._length
-        reading = self._reader.read(seen, self._stored.get(name), start, end)
-        self.uses_clocks |= reading.is_timed_by_cloud
-        verdict = self._conclude(name, seen, reading.memory, reading.due, is_suspected=is_suspected)
-        if verdict.finding is Finding.PROVED and seen.health and seen.health.host:
-            reading = reading._replace(memory=replace(reading.memory or NodeSoak(name=name, since=start), proved=True))
-        return self._sample(name, seen, verdict, reading)
+        due, memory = find_progress(seen, self._stored.get(name), self._length, end)
+        verdict = self._conclude(name, seen, memory, due, is_suspected=is_suspected)
+        if verdict.finding is Finding.PROVED and seen.health:
+            memory = replace(memory or NodeSoak(name=name), proved=True)
+        return self._sample(name, seen, verdict, memory)
 
-    def _sample(self, name: str, seen: ObservedNode, verdict: Verdict, reading: Reading) -> Verdict:
+    def _sample(self, name: str, seen: ObservedNode, verdict: Verdict, memory: NodeSoak | None) -> Verdict:
         """Remember only a sample of a large stage. A verdict that rests on memory then stands for several hosts."""
         # The hash of the name selects the same sample in every pass.
-        is_timed = self._stride == 1 or zlib.crc32(name.encode()) % self._stride == 0
-        rests_on_clock = reading.is_timed_by_cloud and verdict.finding in (Finding.RUNNING, Finding.INTERRUPTED)
-        if rests_on_clock or not seen.is_soaking:
-            verdict = verdict._replace(weight=self._stride if is_timed else 0)
-        return verdict._replace(memory=reading.memory) if is_timed else verdict
+        is_remembered = self._stride == 1 or zlib.crc32(name.encode()) % self._stride == 0
+        if not seen.is_soaking:
+            verdict = verdict._replace(weight=self._stride if is_remembered else 0)
+        return verdict._replace(memory=memory) if is_remembered else verdict
 
     def _conclude(
         self, name: str, seen: ObservedNode, memory: NodeSoak | None, due: float, *, is_suspected: bool
     ) -> Verdict:
         """Return the first verdict that applies to a host which is neither bad, down nor unusually absent."""
         health = seen.health
-        if health is None:  # Only its Node shows anything.
+        if health is None:  # It is KubeEdge's EdgeCore, so only its Node shows anything.
             return Verdict(Finding.PROVED if self._now >= due else Finding.RUNNING, due=due)
         excess = memory.excess if memory else ""
         if seen.presence is not Presence.PRESENT:

@@ -17,10 +17,10 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.drain.rules import is_drain_aborted
 from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, endangers_quorum
 from modules.taskmanager.cloud.features.reboot.rules import is_halted
-from modules.taskmanager.cloud.plan.gates import disconnection, ended, on_offline, supports_rollback
+from modules.taskmanager.cloud.plan.gates import disconnection, ended, on_offline
 from modules.taskmanager.cloud.rules.entries import deadline, moved
 from modules.taskmanager.cloud.rules.model import End, PlanContext, Start
-from modules.taskmanager.cloud.rules.targets import outdated_agent
+from modules.taskmanager.cloud.rules.targets import unfit_agent
 from modules.taskmanager.cloud.rules.windows import window_of
 
 
@@ -45,12 +45,9 @@ def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> En
 
     Either an agent that is too old has connected since the assignment, or a preparation step has ended the node.
     """
-    if not entry.revision:  # The node has not reported yet.
-        decision = supports_rollback(job, entry, context)
-        if isinstance(decision, End):
-            return decision
-        if skip := outdated_agent(job, entry.node_name, context):
-            return skip
+    has_reported = bool(entry.revision)
+    if not has_reported and (end := unfit_agent(job, entry.node_name, context)):
+        return end
     assignment = Start(job.metadata.uid, entry.node_name, entry.attempt)
     return None if entry.action_flow else context.updates.preparation.ended.get(assignment)
 

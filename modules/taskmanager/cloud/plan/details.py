@@ -31,6 +31,7 @@ def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> N
 
 def reported_remarks(report: TaskReport) -> tuple[Remark, ...]:
     """Return the remarks of a final report, with known codes and a bounded number of printable items."""
+    # The keadm that upgrades an old agent is as old, and may have put its warnings only into the text.
     remarks = report.remarks or in_messages(report.reason, report.results)
     return tuple(remark.limited(MAX_ITEMS) for remark in combined(map(_clean_remark, remarks[:_MAX_REMARKS])))
 

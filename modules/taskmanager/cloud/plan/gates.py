@@ -98,16 +98,6 @@ def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     return absence or ALLOW
 
 
-def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Fail a node of a rollback job if its agent is too old. That agent would download the version instead."""
-    if job.spec.rollback_keeping_data is not None and context.fleet.cannot_keep_data(entry.node_name):
-        reason = "its agent is too old for a rollback that keeps the data; upgrade it, or downgrade with allowDowngrade"
-        return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, reason)
-    if job.spec.is_rollback and context.fleet.cannot_roll_back(entry.node_name):
-        return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, codes.explain(FAILURE, codes.ROLLBACK_UNSUPPORTED, ""))
-    return ALLOW
-
-
 def not_wanted_by_older_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while an older job is waiting to start the node."""
     older = context.wanted_by_older(entry.node_name, job)
@@ -124,7 +114,6 @@ GATES: tuple[Gate, ...] = (
     control_plane_in_order,
     reachable,
     one_host,
-    supports_rollback,
     agent_understands,
     has_logins,
     may_reboot,

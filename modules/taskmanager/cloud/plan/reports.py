@@ -19,6 +19,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from beehive.api.nodes.installed_release import TEMPORARY
 from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.kinds import UPGRADES, JobKind, kind_of, verifies
 from beehive.api.objects.noderollout import owner_of
@@ -38,7 +39,7 @@ from beehive.api.objects.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.objects.reasons import ReasonCode
-from beehive.api.objects.remarks.text import read_temporary_fault, write_message
+from beehive.api.objects.remarks.text import write_message
 from beehive.api.values.version import agent_version, same_tag
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import LEGACY_ATTEMPT, TaskReport
@@ -187,11 +188,10 @@ def _apply_final_report(
     """Return the entry with the result of a final report. `flow` is the sanitised list of its actions."""
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    fault = read_temporary_fault(reason, report.temporary) if code == ReasonCode.CHECK_FAILED else None
-    if fault is not None and owner_of(job.metadata):
+    if code == ReasonCode.CHECK_FAILED and report.temporary and owner_of(job.metadata):
         phase = SKIPPED  # The rollout tries again, so it uses no failure budget.
         code = codes.TEMPORARY_FAILURE
-        reason = fault
+        reason = reason.removeprefix(TEMPORARY)
     remarks = reported_remarks(report)
     if phase == SUCCESSFUL and remarks:
         reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])

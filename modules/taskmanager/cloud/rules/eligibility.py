@@ -12,12 +12,11 @@ from beehive.api.objects.waits import WaitCode
 from beehive.api.values.limits import MAX_VERSION_LENGTH
 from beehive.api.values.version import all_numbers, is_newer, same
 from beehive.environment import parse_time
-from beehive.messages.tasks import TARGETS_FEATURE
 from modules.rules.health import latest_inventory
 from modules.rules.selection import is_candidate, matches
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
-from modules.taskmanager.cloud.rules.targets import lacks_target, misreads_version
+from modules.taskmanager.cloud.rules.targets import lacks_target
 
 _MAX_COMPARED_LENGTH = 2 * MAX_VERSION_LENGTH
 """The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
@@ -48,7 +47,7 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
         return End(FAILURE, codes.NOT_FOUND, codes.explain(FAILURE, codes.NOT_FOUND, ""))
     if not (job.spec.target or is_candidate(job.spec, node)):
         return End(SKIPPED, codes.NOT_AN_EDGE_NODE, codes.explain(SKIPPED, codes.NOT_AN_EDGE_NODE, ""))
-    if skip := lacks_target(job, node) or misreads_version(job, node, context):
+    if skip := lacks_target(job, node):
         return skip
     if work_of(job.spec):
         return ALLOW
@@ -91,11 +90,6 @@ def has_passed_via(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) 
     name = entry.node_name
     if not minimum:
         return ALLOW
-    session = context.fleet.sessions.get(name)
-    if session and TARGETS_FEATURE in session.features and not session.inventory:
-        return Wait(
-            WaitCode.NOT_KNOWN_YET, "its agent has yet to say which version it runs", context.now + _INVENTORY_DELAY
-        )
     inventory = latest_inventory(context.nodes[name], context.fleet.reported(name))
     target = inventory.target(job.spec.target) if inventory else None
     version = (target.version if target else running_version(context.nodes[name], job.spec.target))[
@@ -118,7 +112,7 @@ def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
         return ALLOW
     node = context.nodes[name]
     session = context.fleet.sessions.get(name)
-    if session and TARGETS_FEATURE in session.features and inventory_of(node) is None:
+    if session and not session.legacy and inventory_of(node) is None:
         until = max(session.since, parse_time(node.metadata.creation_timestamp or "")) + _INVENTORY_DELAY
         if context.now < until:
             return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs", until)

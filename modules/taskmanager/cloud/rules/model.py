@@ -7,10 +7,12 @@ from typing import Any, TypeAlias, TypeVar, cast
 from msgspec import Struct
 
 from beehive.api.nodes.node import Node
-from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.waits import WaitCode
 from beehive.messages.fleet import Session
-from beehive.messages.tasks import KEEP_DATA_FEATURE, ROLLBACK_FEATURE, TaskReport, WatchHealth
+from beehive.messages.tasks import TaskReport, WatchHealth
+from modules.rules.agent_versions import can_run, is_too_old
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from modules.taskmanager.cloud.rules.result import Result
 
@@ -29,8 +31,10 @@ class Fleet(Struct, frozen=True):
     offline_after: float = 90.0
     duplicates: frozenset[str] = frozenset()
     """The nodes whose identity two hosts use."""
-    features: Mapping[str, tuple[str, ...]] = {}
-    """By connected node, the protocol features that its agent announced."""
+    agent_versions: Mapping[str, str | None] = {}
+    """By connected node, its agent's version, or None if the peer never reports one. A node is missing until its
+    session's first inventory arrives. The Node's inventory cannot stand in, because the agent may have been replaced.
+    """
     sessions: Mapping[str, Session] = {}
     refused: Mapping[str, float] = {}
     """By node, when a hub last refused it for lack of room, in seconds since the epoch."""
@@ -47,13 +51,19 @@ class Fleet(Struct, frozen=True):
         congested_at = min(self.congested_at, session.since) if session else self.congested_at
         return max(self.open_since, self.refused.get(node, 0.0), congested_at) + self.offline_after
 
-    def cannot_roll_back(self, node: str) -> bool:
-        """Return whether the node is connected with an agent that is too old to roll back on request."""
-        return node in self.online and ROLLBACK_FEATURE not in self.features.get(node, ())
+    def is_served(self, node: str) -> bool:
+        """Return whether the node is connected with an agent that is known to be recent enough for every command."""
+        return not is_too_old(self.agent_versions.get(node))
 
-    def cannot_keep_data(self, node: str) -> bool:
-        """Return whether the node is connected with an agent that is too old for a rollback that keeps the data."""
-        return node in self.online and KEEP_DATA_FEATURE not in self.features.get(node, ())
+    def awaits_version(self, node: str) -> bool:
+        """Return whether the node is connected with an agent that has yet to report its version."""
+        return node in self.online and node not in self.agent_versions and not self.is_upstream(node)
+
+    def can_run(self, node: str, spec: NodeUpgradeJobSpec) -> bool:
+        """Return whether the node is connected with an agent or an EdgeCore that is known to be fit for this job."""
+        if self.is_upstream(node):
+            return not (spec.target or work_of(spec) or spec.is_rollback)
+        return can_run(spec, self.agent_versions.get(node))
 
     def is_upstream(self, node: str) -> bool:
         """Return whether the node is connected with KubeEdge's EdgeCore instead of Beehive's agent."""

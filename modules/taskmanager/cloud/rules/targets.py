@@ -1,15 +1,12 @@
-"""The gates for a job that names its target: the node's agent must understand the task, and its host must have it."""
+"""The gates by which a node's agent must understand the task, and its host must have the job's target."""
 
 from beehive.api.nodes.inventory import TargetInfo, inventory_of, parsed, target_of
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kind_specs import work_of
-from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
-from beehive.api.values.version import is_version
-from beehive.messages.tasks import TARGETS_FEATURE, required_features
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
-from modules.taskmanager.cloud.rules.task_spec import task_spec
 
 
 def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
@@ -21,37 +18,25 @@ def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
     return End(SKIPPED, codes.NO_SUCH_TARGET, codes.one_line(f"has no target {job.spec.target}; it has {others}"))
 
 
-def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End | None:
-    """Return the decision to skip a connected node whose agent would ignore a part of the task."""
-    features = context.fleet.features.get(name, ())
-    if name not in context.fleet.online:
+def unfit_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End | None:
+    """Return the decision to end a connected node whose agent is known to be unfit for the job."""
+    fleet = context.fleet
+    if name not in fleet.online or fleet.awaits_version(name) or fleet.can_run(name, job.spec):
         return None
-    return context.once((outdated_agent, job.metadata.uid, features), lambda: _lacks_features(job, name, features))
-
-
-def misreads_version(job: NodeUpgradeJob, node: Node, context: PlanContext) -> End | None:
-    """Skip a node whose agent is too old to read the job's version, if that does not have three numbers.
-
-    Such an agent looks only for three numbers, and so may have reported the version of a library.
-    """
-    is_usual = not job.spec.target or work_of(job.spec) or is_version(job.spec.version)
-    return None if is_usual or job.spec.is_rollback else outdated_agent(job, node.metadata.name, context)
-
-
-def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:
-    missing = ", ".join(
-        feature for feature in required_features(task_spec(job.spec, None, name)) if feature not in features
-    )
-    reason = f"its agent is too old for this job; it lacks: {missing}"
-    return End(SKIPPED, codes.AGENT_TOO_OLD, reason) if missing else None
+    if not fleet.is_upstream(name):
+        return End(SKIPPED, codes.AGENT_TOO_OLD, codes.explain(SKIPPED, codes.AGENT_TOO_OLD, ""))
+    if job.spec.is_rollback:
+        return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, codes.explain(FAILURE, codes.ROLLBACK_UNSUPPORTED, ""))
+    return End(SKIPPED, codes.AGENT_TOO_OLD, "KubeEdge's EdgeCore only upgrades itself; install Beehive's agent")
 
 
 def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node whose agent is too old for the task, and wait for a new agent's first inventory."""
-    if skip := outdated_agent(job, entry.node_name, context):
-        return skip
+    if end := unfit_agent(job, entry.node_name, context):
+        return end
     node = context.nodes[entry.node_name]
-    if (job.spec.target and inventory_of(node) is None) or _hides_kubernetes(job, node, context):
+    lacks_inventory = bool(job.spec.target) and inventory_of(node) is None
+    if context.fleet.awaits_version(entry.node_name) or lacks_inventory or _hides_kubernetes(job, node, context):
         return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs")
     return ALLOW
 
@@ -61,16 +46,12 @@ def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> 
 
     The rules for kubeadm and for version skew read that inventory, so the node must wait until it is current.
 
-    If the session has sent an inventory, the two must agree on the target's role. If it has not, only a control-plane
-    Node without any inventory waits, provided that its agent will send one.
+    It must agree with the session's inventory on the target's role.
     """
-    name = node.metadata.name
-    if work_of(job.spec) or job.spec.is_rollback or name not in context.fleet.sessions:
+    reported = parsed(context.fleet.reported(node.metadata.name))
+    if work_of(job.spec) or job.spec.is_rollback or reported is None:
         return False
-    if reported := parsed(context.fleet.reported(name)):
-        return _role(reported.target(job.spec.target)) != _role(target_of(node, job.spec.target))
-    is_expected = name in context.index.servers and TARGETS_FEATURE in context.fleet.features.get(name, ())
-    return is_expected and inventory_of(node) is None
+    return _role(reported.target(job.spec.target)) != _role(target_of(node, job.spec.target))
 
 
 def _role(target: TargetInfo | None) -> tuple[bool, bool] | None:

@@ -18,7 +18,6 @@ from beehive.messages.tasks import (
     CancelTask,
     Downstream,
     ReportAck,
-    SendSnapshot,
     StartTask,
     TaskReport,
     TaskSpec,
@@ -148,7 +147,6 @@ DOWN: list[Downstream] = [
                       allow_downgrade=True, check_items=("disk",), require_confirmation=True),
     ),
     CancelTask(job="job-1", uid=UID, attempt=2, reason="aborted"),
-    SendSnapshot(job="job-1", uid=UID, attempt=2),
     ReportAck(job="job-1", uid=UID, attempt=2, revision=7, lease_seconds=60.0),
 ]  # fmt: skip
 

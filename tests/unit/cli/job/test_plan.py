@@ -16,8 +16,9 @@ from beehive.api.objects.nodeupgradejob import (
 from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError
 from beehive_cli.job.plan.preview import Preview, lines, plain, preview
-from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
+from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from tests.support.console.jobs import job_with
+from tests.support.fakes import jobs
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, an_entry, phases, with_status
 
 
@@ -135,9 +136,7 @@ def test_preview_matches_planner(on_offline: str) -> None:
     nodes = {name: a_node(name, **values) for name, values in fleet.items()}
     real = job
     for _ in range(2):
-        status = plan(
-            {"u": real}, nodes, Fleet(dict.fromkeys(nodes, False), open_since=1.0), PendingUpdates(), START
-        ).statuses
+        status = plan({"u": real}, nodes, jobs.fleet(*nodes, open_since=1.0), PendingUpdates(), START).statuses
         real = with_status(real, status[real.metadata.uid])
     previewed_phases = {name: group.phase for group in preview(job, [], nodes, START).groups for name in group.nodes}
     assert previewed_phases == {name: phase.partition("/")[0] for name, phase in phases(real.status).items()}

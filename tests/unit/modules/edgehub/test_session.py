@@ -58,6 +58,7 @@ async def test_silent_cloud_is_detected_within_45_seconds(tmp_path: Path, enviro
 async def test_slow_heartbeat_keeps_a_slow_link(tmp_path, environment, caplog, setting, honoured, interval, warning):
     link = Wire()
     link.takes, link.max_heartbeat = 5.0, honoured
+    link.legacy = not honoured
     ScriptedNetwork.script = [link]
     module = EdgeHub(Config(heartbeat=Duration(setting)), environment, Journal(tmp_path), ScriptedNetwork)
     async with alone(module, environment=environment) as host:

@@ -24,7 +24,7 @@ from modules.rebootpolicy.records import Observed
 from modules.rules.attention import Objects, find_problems
 from modules.rules.attention.policies import share_nodes
 from modules.taskmanager.cloud.rules.jobs import is_retried
-from tests.support.fakes.jobs import START, a_node, an_entry
+from tests.support.fakes.jobs import AGENT, OLD_AGENT, START, a_node, an_entry
 from tests.support.samples.certificates import certificate
 from tests.support.samples.noderollouts import decoded, manifest
 
@@ -50,9 +50,24 @@ class PolicySimulation:
             replace(parsed(node.metadata.annotations[INVENTORY]), targets=(target,))
         )
 
-    def set_host(self, name, *, is_pending=True, is_up=True, allows=True, annotations=(), is_unknown=False, asked_at=0):
+    def set_host(
+        self,
+        name,
+        *,
+        is_pending=True,
+        is_up=True,
+        allows=True,
+        annotations=(),
+        is_unknown=False,
+        asked_at=0,
+        agent=AGENT,
+    ):
         inventory = Inventory(
-            reboot_pending=is_pending, allows_reboot=allows, reboot_unknown=is_unknown, reboot_asked_at=int(asked_at)
+            agent_version=agent,
+            reboot_pending=is_pending,
+            allows_reboot=allows,
+            reboot_unknown=is_unknown,
+            reboot_asked_at=int(asked_at),
         )
         node = a_node(name, ready=is_up, annotations={INVENTORY: encoded(inventory), **dict(annotations)})
         conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status=str(is_up)))
@@ -634,3 +649,16 @@ def test_host_that_allows_no_reboot_is_reported_when_its_renewal_is_due():
     cluster.run(HOUR)
 
     assert cluster.causes() == ["a: it lacks upgrader.allowReboot"]
+
+
+def test_host_with_an_old_agent_gets_no_job_and_is_reported():
+    sim = PolicySimulation(pending="")
+    sim.set_host("a", agent=OLD_AGENT)
+    sim.set_host("b")
+
+    sim.run()
+    sim.reboot("b")
+    sim.run(48 * HOUR)
+
+    assert sim.created == ["b"]
+    assert any("its agent is too old" in cause for cause in sim.causes())

@@ -15,9 +15,9 @@ from beehive.api.objects.noderebootpolicy import (
 from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive.environment import rfc3339
 from modules.rebootpolicy.records import Observed, observe_rebooted
-from modules.rebootpolicy.soaks import Others, judge
+from modules.rebootpolicy.soaks import Others, judge, observe_others
 from modules.rules.soak.readiness import Marks, mark_nodes
-from tests.support.fakes.jobs import START, a_job, a_node
+from tests.support.fakes.jobs import AGENT, OLD_AGENT, START, a_job, a_node
 from tests.support.year.kernels import EFFECTS, measure, run_case
 
 
@@ -49,10 +49,10 @@ def test_many_kernels():
     assert not any(found.values()), found
 
 
-def judged(soak, after, **health):
+def judged(soak, after, agent=AGENT, **health):
     """Judge the answer of an agent without counts, so many seconds after its reboot. The pause is 600 s."""
     health = Health(**{"state": "Healthy", "host": "Up", "asked_at": START + after, **health})
-    reported = encoded(Inventory(targets=(TargetInfo(name="broker", health=health),)))
+    reported = encoded(Inventory(agent_version=agent, targets=(TargetInfo(name="broker", health=health),)))
     return judge(soak, a_node("a"), reported, 600, START + after, Others(Marks({}, ()), {})).soak
 
 
@@ -90,7 +90,9 @@ def test_lapse_of_the_hosts_that_were_not_rebooted_excuses_a_node(lapsed, reboot
         return replace(node, status=replace(node.status, conditions=(ready,)))
 
     health = Health(state="Healthy", host="Up", asked_at=START + 700)
-    reported = dict.fromkeys("abc", encoded(Inventory(targets=(TargetInfo(name="broker", health=health),))))
+    reported = dict.fromkeys(
+        "abc", encoded(Inventory(agent_version=AGENT, targets=(TargetInfo(name="broker", health=health),)))
+    )
     observed = Observed(
         now=START + 700, nodes={name: node(name) for name in "abc"}, selected="abc", jobs=(), reported=reported
     )
@@ -110,3 +112,21 @@ def test_lapse_of_the_hosts_that_were_not_rebooted_excuses_a_node(lapsed, reboot
 def test_agent_without_counts_needs_one_pause_without_an_interruption():
     soak = HostSoak(since=rfc3339(START))
     assert [judged(soak, after, steady_since=int(START + 500)).is_clear for after in (700, 1100)] == [False, True]
+
+
+@pytest.mark.parametrize("was_proved", [False, True])
+def test_old_agent_proves_no_reboot_and_takes_no_proof_back(was_proved):
+    soak = judged(HostSoak(since=rfc3339(START), is_proved=was_proved), 700, agent=OLD_AGENT)
+
+    assert soak.is_clear == was_proved
+    assert soak.doubt == ("" if was_proved else "its agent is too old")
+
+
+@pytest.mark.parametrize(("agent", "witnesses"), [(AGENT, ["a"]), (OLD_AGENT, [])])
+def test_old_agent_is_no_witness(agent, witnesses):
+    target = TargetInfo(name="broker", health=Health(state="Healthy", host="Up", usual_absence=0))
+    reported = {"a": encoded(Inventory(agent_version=agent, targets=(target,)))}
+
+    others = observe_others(Marks({}, [a_node("a")]), reported)
+
+    assert list(others.healths.get("broker", ())) == witnesses

@@ -1,11 +1,9 @@
 """Generated fleets and releases. `tests/support/year/generated.py` draws them, and is their judge."""
 
 import asyncio
-import json
 
 import pytest
 
-from tests.compat.released import RELEASES, Released
 from tests.support.year import operated, weeks
 from tests.support.year.generated import EFFECTS, measure, run_case
 from tests.support.year.host import HOUR
@@ -88,13 +86,3 @@ def test_simulated_agent_dates_a_power_cut_to_within_an_hour_as_a_real_one_does(
     fleet.run()
 
     assert 6 * HOUR * 1.25 <= fleet.usual_absence <= 7 * HOUR * 1.25**2
-
-
-@pytest.mark.exhaustive
-@pytest.mark.history
-def test_judge_finds_the_silences_of_release_0_8(tmp_path):
-    release = next(release for release in RELEASES if release.version == "0.8.0")
-
-    output = Released(release, tmp_path).run(operated.__name__, 2)
-
-    assert json.loads(output.splitlines()[-1])["silences"] == 2

@@ -12,7 +12,7 @@ from beehive_cli.job import explain
 from beehive_cli.job import rollback as job_rollback
 from beehive_cli.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollouts.hosts import BROKER, CURRENT, FIRST, SECOND
+from tests.support.rollouts.hosts import BROKER, CURRENT, UPSTREAM
 from tests.support.rollouts.simulation import HOLD, RolloutSimulation
 from tests.support.samples.noderollouts import CANARY, REST
 
@@ -53,15 +53,23 @@ class Fleet(RolloutSimulation):
         return [host.program(self.target).version for host in self.hosts.values()]
 
 
-@pytest.fixture(params=[(CURRENT, None), (CURRENT, BROKER), (SECOND, None), (SECOND, BROKER), (FIRST, None)], ids=str)
+WITH_AGENT = [(CURRENT, None), (CURRENT, BROKER)]
+
+
+@pytest.fixture(params=[*WITH_AGENT, (UPSTREAM, None)], ids=str)
 def sim(request):
     """A fleet for each kind of agent and target."""
     return Fleet(*request.param)
 
 
+needs_agent = pytest.mark.parametrize("sim", WITH_AGENT, indirect=True, ids=str)
+"""For a test with a rollback job, which KubeEdge's EdgeCore does not run."""
+
+
 # ---- changes by hand ------------------------------------------------------------------------------------------------
 
 
+@needs_agent
 def test_canary_that_is_rolled_back_in_its_soak_stops_the_rollout_until_a_retry(sim):
     sim.start(SOAKED, onFailure="RollBack")
     sim.roll_back(ONE)
@@ -72,6 +80,7 @@ def test_canary_that_is_rolled_back_in_its_soak_stops_the_rollout_until_a_retry(
     assert (sim.stage_phases()[0], sim.running()) == ("Soaking", [NEW, OLD, OLD])
 
 
+@needs_agent
 def test_stage_does_not_pass_while_a_rollback_of_its_node_is_on_its_way(sim):
     sim.start(APPROVED)
     sim.slow = {ONE}
@@ -84,6 +93,7 @@ def test_stage_does_not_pass_while_a_rollback_of_its_node_is_on_its_way(sim):
     assert sim.running() == [OLD] * 3
 
 
+@needs_agent
 def test_rollout_stops_when_all_nodes_of_a_passed_stage_are_rolled_back(sim):
     sim.start(CANARY, {"name": "second", "size": 1, "approval": "Manual"})
     sim.roll_back(ONE)
@@ -91,6 +101,7 @@ def test_rollout_stops_when_all_nodes_of_a_passed_stage_are_rolled_back(sim):
 
 
 @pytest.mark.parametrize("on_host", [False, True], ids=["by a job", "on the host"])
+@needs_agent
 def test_node_that_is_rolled_back_after_completion_stays_back_until_a_retry_or_a_release(sim, on_host):
     def roll_back():
         if on_host:
@@ -116,6 +127,7 @@ def test_node_that_is_rolled_back_after_completion_stays_back_until_a_retry_or_a
     assert sim.running() == [NEWER] * 3
 
 
+@needs_agent
 def test_retry_does_not_cover_a_rollback_that_follows_it(sim):
     sim.failing = {"edge-2"}
     sim.start(template={"failureTolerate": "50%"})
@@ -124,6 +136,7 @@ def test_retry_does_not_cover_a_rollback_that_follows_it(sim):
     assert (sim.running()[0], sim.status.changed_by_hand) == (OLD, 1)
 
 
+@needs_agent
 def test_rollback_by_hand_stands_for_a_node_that_was_also_upgraded_by_hand(sim):
     sim.create_job([ONE], NEW, target=sim.target)
     sim.run()
@@ -140,6 +153,7 @@ def test_rollback_from_before_the_rollout_does_not_keep_a_node_back(sim):
     assert sim.running() == [NEW] * 3
 
 
+@needs_agent
 def test_fleet_that_was_rolled_back_by_hand_is_not_ready(sim):
     sim.start()
     for name in sim.hosts:
@@ -158,6 +172,7 @@ def test_job_rollback_sees_the_later_upgrade_of_any_target(sim):
         job_rollback.select(sim.jobs[first], sim.nodes)
 
 
+@needs_agent
 def test_held_node_is_left_out_of_jobs_rollouts_and_rollbacks(sim):
     sim.set_annotation("edge-1", HOLD, "on tour")
     by_hand = sim.create_job(["edge-1"], NEW, target=sim.target)
@@ -195,6 +210,7 @@ def test_cordoned_node_uses_the_disruption_budget_of_its_site(both):
 # ---- edits ----------------------------------------------------------------------------------------------------------
 
 
+@needs_agent
 def test_edit_of_a_limit_keeps_the_revision_its_approval_and_its_undo(sim):
     sim.start(APPROVED)
     sim.annotate(actions.approve(sim.rollout, "canary"))
@@ -301,6 +317,7 @@ def test_revert_of_a_completed_release_takes_the_stages_and_only_the_upgraded_no
 
 
 @pytest.mark.parametrize(("has_completed", "expected"), [(True, NEW), (False, OLD)])
+@needs_agent
 def test_undo_of_a_revert_brings_back_only_a_release_that_had_completed(sim, has_completed, expected):
     sim.start(APPROVED)
     if has_completed:
@@ -333,6 +350,7 @@ def test_other_lower_version_is_not_ready_and_says_what_to_set(sim):
 # ---- the way back ---------------------------------------------------------------------------------------------------
 
 
+@needs_agent
 def test_undo_of_a_suspended_rollout_waits_for_the_resume_and_upgrades_no_further_node(sim):
     sim.start(APPROVED)
     sim.edit(suspend=True)
@@ -345,6 +363,7 @@ def test_undo_of_a_suspended_rollout_waits_for_the_resume_and_upgrades_no_furthe
     assert (sim.status.phase, sim.running(), len(sim.started)) == ("RolledBack", [OLD] * 3, started + 1)
 
 
+@needs_agent
 def test_undo_needs_no_job_and_no_label(sim):
     sim.start(selector={"matchLabels": {"site": "a"}})
     sim.delete_finished_jobs()
@@ -417,6 +436,7 @@ def test_undo_returns_to_the_last_completed_version_after_abandoned_releases():
     assert (sim.status.phase, sim.running()) == ("RolledBack", [NEW] * 3)
 
 
+@needs_agent
 def test_undo_returns_the_nodes_that_got_the_version_from_another_image(sim):
     sim.start()
     sim.change(image="registry.example/moved")
@@ -425,6 +445,7 @@ def test_undo_returns_the_nodes_that_got_the_version_from_another_image(sim):
 
 
 @pytest.mark.parametrize("first_completes", [False, True])
+@needs_agent
 def test_version_that_completed_with_any_image_is_the_way_back(sim, first_completes):
     sim.start(APPROVED)
     if first_completes:
@@ -449,6 +470,7 @@ def test_automatic_rollback_leaves_an_earlier_release_to_an_undo():
     assert (sim.status.phase, sim.running()[0]) == ("RolledBack", OLD)
 
 
+@needs_agent
 def test_node_without_its_backup_is_named_and_a_second_undo_returns_it(sim):
     sim.start()
     program = sim.hosts[ONE].program(sim.target)
@@ -482,6 +504,7 @@ def test_undo_names_a_node_that_has_timed_out_and_leaves_one_that_had_the_versio
 
 
 @pytest.mark.parametrize("with_status", [False, True])
+@needs_agent
 def test_restored_rollout_is_held_and_its_undo_outlasts_the_hold(sim, with_status):
     sim.start()
     sim.do(actions.undo)
@@ -494,6 +517,7 @@ def test_restored_rollout_is_held_and_its_undo_outlasts_the_hold(sim, with_statu
     assert (sim.status.phase, sim.running()) == ("Completed", [NEW] * 3)
 
 
+@needs_agent
 def test_restored_rollout_continues_with_its_canary_and_needs_a_new_approval(sim):
     sim.start({"name": "canary", "size": 1, "approval": "Manual"})
     sim.annotate(actions.approve(sim.rollout, "canary"))
@@ -505,6 +529,7 @@ def test_restored_rollout_continues_with_its_canary_and_needs_a_new_approval(sim
     assert sim.running() == [OLD] * 3
 
 
+@needs_agent
 def test_rollout_that_is_created_anew_does_not_install_what_was_undone(sim):
     sim.start(APPROVED)
     sim.do(actions.undo)
@@ -581,6 +606,7 @@ def as_released(sim):
 
 
 @pytest.mark.parametrize("keeps_jobs", [True, False])
+@needs_agent
 def test_released_rollout_keeps_its_canary_its_approval_and_its_way_back(sim, keeps_jobs):
     sim.keeps_records = False
     sim.start({"name": "canary", "size": 1, "approval": "Manual"}, {"name": "next", "size": 1, "approval": "Manual"})

@@ -46,7 +46,7 @@ def versions(sim):
 def assert_only_data_is_kept(sim):
     specs = rollback_specs(sim)
     assert specs
-    assert all(spec.rollback is None and spec.rollback_keeping_data and spec.allow_downgrade for spec in specs)
+    assert all(spec.rollback is None and spec.rollback_keeping_data for spec in specs)
     assert (sim.status.failure.roll_back, sim.status.failure.roll_back_keeping_data) == (False, True)
 
 
@@ -97,12 +97,12 @@ def test_later_request_withdraws_one_of_the_other_kind(sim):
     assert undo_keeping_data(sim.rollout)["metadata"]["annotations"][api.UNDO] is None
 
 
-def test_job_rollback_creates_one_downgrade_for_each_version(sim):
+def test_job_rollback_creates_one_job_for_each_version(sim):
     complete(sim)
     job = next(job for job in sim.jobs.values() if "edge-2" in job.spec.node_names)
     selection = job_rollback.select(job, sim.nodes)
     manifests = job_rollback.manifests_keeping_data(job, selection, "back", {})
     jobs = {item["metadata"]["name"]: (item["spec"]["version"], item["spec"]["nodeNames"]) for item in manifests}
     assert jobs == {"back-1": (OLDER, ["edge-2"]), "back-2": (OLD, ["edge-1"])}
-    assert all("rollback" not in item["spec"] and item["spec"]["allowDowngrade"] for item in manifests)
+    assert all("rollback" not in item["spec"] and item["spec"]["rollbackKeepingData"] for item in manifests)
     assert "keeps its data" in job_rollback.describe(job, selection, 1, keeps_data=True)[-1]

@@ -24,7 +24,7 @@ from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts import cases
 from tests.support.rollouts.cases import HEALTHY, REGISTRY_DOWN, SOAK, STOPPED, broker, completed, fleet, soaking, start
-from tests.support.rollouts.hosts import BROKER, Program
+from tests.support.rollouts.hosts import BROKER, CURRENT, FIRST, TOO_OLD, Program
 from tests.support.rollouts.simulation import HOLD
 from tests.support.samples.noderollouts import REST
 
@@ -253,12 +253,20 @@ def two_minor_versions_behind():
 
 def old_agent():
     sim = fleet()
-    features, sim.hosts["a"].features = sim.hosts["a"].features, ()
+    sim.hosts["a"].agent = TOO_OLD
     sim.publish("a")
     start(sim).run(3600)
+    assert not sim.created, "no job asks while the agent is the same"
+    yield sim, "a"
+    sim.hosts["a"].agent = CURRENT
+
+
+def agent_without_an_inventory():
+    sim = fleet(agent=FIRST)
+    start(sim, template={"target": None}).run(3600)
     assert len(sim.created) == 1, "no job asks again while the agent is the same"
     yield sim, "a"
-    sim.hosts["a"].features = features
+    sim.hosts["a"].agent = CURRENT
 
 
 def missing_target():
@@ -402,7 +410,7 @@ CODES = {
     ReasonCode.TIMED_OUT: power_cut_during_the_upgrade,
     ReasonCode.NODE_UNHEALTHY: power_cut_during_the_verification,
     ReasonCode.VERSION_SKEW: own_server_is_offline,
-    ReasonCode.AGENT_TOO_OLD: old_agent,
+    ReasonCode.AGENT_TOO_OLD: agent_without_an_inventory,
     ReasonCode.ABORTED: edit_closes_a_job,
     ReasonCode.BUDGET_EXCEEDED: tolerance_of_a_job_is_used_up,
     ReasonCode.QUORUM_AT_RISK: EndsInJob("tests/unit/modules/taskmanager/cloud/test_quorum.py"),
@@ -422,7 +430,7 @@ CODES = {
     ReasonCode.DUPLICATE_IDENTITY: BAD_HOST,
     ReasonCode.WAITING_CONFIRMATION_FAILED: BAD_HOST,
     ReasonCode.CONFIRMATION_EXPIRED: NeedsPerson("The template asks for the confirmation of the host's administrator."),
-    ReasonCode.ROLLBACK_UNSUPPORTED: NeedsPerson("Only somebody on the host can roll such an old agent back."),
+    ReasonCode.ROLLBACK_UNSUPPORTED: NeedsPerson("Only somebody on the host can roll KubeEdge's EdgeCore back."),
     ReasonCode.CONTROL_PLANE_KEPT: NeedsPerson("kubeadm has no way back, so it takes a corrected release."),
     ReasonCode.REJECTED: DECISION,
     ReasonCode.CHANGED_BY_HAND: DECISION,

@@ -1,10 +1,7 @@
 """A year without an operator. `tests/support/year` says what happens in it."""
 
-import json
-
 import pytest
 
-from tests.compat.released import RELEASES, Released
 from tests.support.year.good_year import run_good_year
 from tests.support.year.year import Year, set_version
 
@@ -45,12 +42,3 @@ def test_three_years_with_a_host_in_a_warehouse_need_no_operator(tmp_path):
     assert (score.locked_out, stored.program.version) == ([], year.versions[-1])
     assert 9 * len(year.hosts) < score.renewals < 14 * len(year.hosts), "a host renews about four times a year"
     assert [message for message in score.messages if "certificate" in message] == []
-
-
-@pytest.mark.exhaustive
-@pytest.mark.history
-def test_the_year_finds_the_faults_of_release_0_5_0(tmp_path):
-    release = next(release for release in RELEASES if release.version == "0.5.0")
-    output = Released(release, tmp_path).run("tests.support.year", "--hosts", 10, "--days", 12, 3)
-    score = json.loads(output)
-    assert (bool(score["failed_good"]), bool(score["rewound_good"]), bool(score["commands"])) == (True, True, True)

@@ -6,16 +6,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from beehive.api.nodes.last_change import LAST_CHANGE
 from beehive.api.nodes.node import is_etcd, is_ready
-from beehive.api.nodes.rollout_records import INSTALLATION, TARGET_INSTALLATION
 from beehive.api.objects.kinds import disrupts, kind_of
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import SwapTurn, Unreachable
 from beehive.messages.tasks import (
-    STOP_LEASE_FEATURE,
     LeaseRequest,
     RollBackTask,
     StartTask,
@@ -39,7 +36,6 @@ _FORGET_SECONDS = 20.0
 """A host that still waits for a permission repeats its request sooner than this."""
 _READ_SECONDS = 5.0
 _ASK_SECONDS = 60.0
-_RECORDS_OF_CHANGES = (LAST_CHANGE, INSTALLATION, TARGET_INSTALLATION)
 
 
 class _OpenRequest(NamedTuple):
@@ -70,15 +66,12 @@ class QuorumTracker(Feature):
         """When the record may be read again, on the event loop's clock. It is None during a swap."""
         self._ask_at: float | None = None
         """Likewise, when the holder's host may be asked again. It is None until there is a need."""
-        self._holder_annotations: set[tuple[str, str]] = set()
-        """The UID of the holder's Node with each of its annotations that record a job's end."""
 
     def _step(self, event: etcd_turn.Event) -> tuple[etcd_turn.Action, ...]:
         former_holder = self._state.holder
         self._state, actions = etcd_turn.step(self._state, event)
         if self._state.holder != former_holder or self._state.holder in self._state.assigned:
             self._ask_at = None
-            self._holder_annotations = set()
         return actions
 
     def observe(self) -> rules.EtcdFacts:
@@ -123,24 +116,11 @@ class QuorumTracker(Feature):
             assigned=tuple(assigned),
             started=tuple(started),
             finished=tuple(filter(self._has_stored_result, self._state.may_stop)),
-            is_holder_declared_idle=self._has_holder_lost_annotation(),
         )
 
     def _has_stored_result(self, attempt: Attempt) -> bool:
         entry = self._entry_of(attempt)
         return entry is not None and codes.is_reported_by_node(entry.phase, entry.reason_code)
-
-    def _has_holder_lost_annotation(self) -> bool:
-        """Return whether a person has removed such an annotation, which is how release 0.7.0 says a host is idle."""
-        holder = self._state.holder
-        if holder is None or holder.node not in self._cache.nodes:
-            return False
-        meta = self._cache.nodes[holder.node].metadata
-        before = self._holder_annotations
-        self._holder_annotations = {
-            (meta.uid, key) for key in meta.annotations or () if key.startswith(_RECORDS_OF_CHANGES)
-        }
-        return any(uid == meta.uid for uid, _ in before - self._holder_annotations)
 
     def _entry_of(self, attempt: Attempt) -> NodeEntry | None:
         state = self._cache.states.get(attempt.uid)
@@ -172,8 +152,6 @@ class QuorumTracker(Feature):
         """Hold a server's start until its turn is stored."""
         if not self._takes_turns(job, node):
             return command
-        if node not in self._cache.sessions:
-            return None
         spec = self._spec_to_send(command.spec, Attempt(job.metadata.name, command.uid, node, command.attempt), None)
         return None if spec is None else replace(command, spec=spec)
 
@@ -191,7 +169,7 @@ class QuorumTracker(Feature):
         return replace(command, spec=spec)
 
     def _spec_to_send(self, spec: TaskSpec, attempt: Attempt, rollback_since: float | None) -> TaskSpec | None:
-        can_ask = STOP_LEASE_FEATURE in self._cache.sessions[attempt.node].features
+        can_ask = self._cache.fleet().is_served(attempt.node)
         server = self._server(attempt)
         actions = self._step(
             etcd_turn.CommandDue(attempt=attempt, server=server, can_ask=can_ask, rollback_since=rollback_since)

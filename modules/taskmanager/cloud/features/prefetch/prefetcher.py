@@ -16,7 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
-from beehive.messages.tasks import PREFETCH_FEATURE, PrefetchReport, PrefetchTask
+from beehive.messages.tasks import PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature
 from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts, prefetches
@@ -26,7 +26,6 @@ from modules.taskmanager.cloud.rules.eligibility import eligible, one_host, stil
 from modules.taskmanager.cloud.rules.jobs import age, rollout_of
 from modules.taskmanager.cloud.rules.model import ALLOW, PendingUpdates, Plan, PlanContext
 from modules.taskmanager.cloud.rules.result import OK, Failed, Ok
-from modules.taskmanager.cloud.rules.targets import outdated_agent
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 
 RESEND_SECONDS = 60.0
@@ -118,12 +117,15 @@ class Prefetcher(Feature):
         busy = {entry.node_name for _, entry in self._cache.in_flight()}
         for node, download in list(self._downloads.items()):
             state = states.get(download.uid)
+            if state and context.fleet.awaits_version(node):  # It has reconnected, and keeps its slot for now.
+                continue
             if state is None or node in busy or not self._may_prefetch(state, state.entry(node), context):
                 del self._downloads[node]
                 await self._term.dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=None))
         self._assign(states, busy, context)
         for node, download in list(self._downloads.items()):
-            await self._send_if_due(node, download, states[download.uid])
+            if context.fleet.is_served(node):
+                await self._send_if_due(node, download, states[download.uid])
 
     def _jobs(self) -> list[JobState]:
         """Return the jobs whose nodes prefetch now, oldest first."""
@@ -142,8 +144,7 @@ class Prefetcher(Feature):
         return (
             entry is not None
             and _awaits_image(entry)
-            and PREFETCH_FEATURE in context.fleet.features.get(entry.node_name, ())
-            and outdated_agent(state.job, entry.node_name, context) is None
+            and context.fleet.is_served(entry.node_name)
             and all(gate(state.job, entry, context) == ALLOW for gate in _GATES)
         )
 

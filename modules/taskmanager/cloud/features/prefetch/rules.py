@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from beehive.api.objects.noderollout import PREFETCH_LABEL
 from beehive.api.objects.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
-from beehive.messages.tasks import PREFETCH_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
 from modules.taskmanager.cloud.rules.result import Failed, Ok
@@ -32,7 +31,7 @@ def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
     """
     if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
         return Wait(WaitCode.PREFETCHING, f"this job only prefetches for stage {stage} of its rollout")
-    if entry.prefetch or not prefetches(job) or PREFETCH_FEATURE not in context.fleet.features.get(entry.node_name, ()):
+    if entry.prefetch or not prefetches(job) or not context.fleet.is_served(entry.node_name):
         return ALLOW
     return Wait(WaitCode.PREFETCHING, "the image is being prefetched")
 

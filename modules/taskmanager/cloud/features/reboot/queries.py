@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from beehive.api.objects.kind_specs import Reboot, work_of
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
-from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
+from beehive.messages.tasks import PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
 from modules.taskmanager.cloud.features.reboot.rules import NOT_REQUIRED, is_halted
@@ -93,14 +93,13 @@ class RebootQueries(PreparationStep):
         ]
 
     def is_ready(self, node: str, owner: Owner) -> bool:
-        """Return whether the host may need the reboot, cannot be asked, or has been started."""
+        """Return whether the host may need the reboot, or has been started."""
         state = self._cache.states.get(owner.uid)
         if state is None or state.stopped or not self.applies_to(state.job):
             return True
         entry = state.entry(node)
-        session = self._cache.sessions.get(node)
         query = self._queries.get(node)
-        if entry is None or entry.action_flow or (session and REBOOT_QUERY_FEATURE not in session.features):
+        if entry is None or entry.action_flow:
             return True
         return query is not None and query.owner == owner and query.may_need_reboot is True
 

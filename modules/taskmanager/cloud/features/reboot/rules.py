@@ -7,7 +7,6 @@ from beehive.api.objects.kind_specs import Reboot, work_of
 from beehive.api.objects.noderebootpolicy import CLEARED, HALTED, was_rebooted
 from beehive.api.objects.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
-from beehive.messages.tasks import REBOOT_QUERY_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 
@@ -18,8 +17,7 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
     """Skip a node whose host does not allow reboots.
 
     With `ifRequired`, the host is asked at its turn whether it needs a reboot, because its inventory may be out of
-    date. An agent of release 0.3.0 cannot be asked before its drain, so in a job that drains, its inventory
-    decides.
+    date.
     """
     work = work_of(job.spec)
     if not isinstance(work, Reboot):
@@ -31,9 +29,6 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
         return End(SKIPPED, codes.REBOOT_NOT_ALLOWED, codes.explain(SKIPPED, codes.REBOOT_NOT_ALLOWED, ""))
     if work.renew_certificates and not (work.if_required or any(each.is_renewable for each in inventory.certificates)):
         return End(SKIPPED, codes.REBOOT_NOT_REQUIRED, "its agent reports no certificate that a reboot renews")
-    host_decides = job.spec.drain is None or REBOOT_QUERY_FEATURE in inventory.capabilities
-    if work.if_required and not (host_decides or inventory.reboot_pending):
-        return NOT_REQUIRED
     return (
         Wait(WaitCode.OBSERVING, "its policy observes the hosts that it has rebooted")
         if job.metadata.uid in context.uncleared

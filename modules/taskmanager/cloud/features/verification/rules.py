@@ -39,6 +39,7 @@ from modules.taskmanager.cloud.features.verification import target_health
 from modules.taskmanager.cloud.rules.entries import moved, since
 from modules.taskmanager.cloud.rules.model import PlanContext, Wait
 from modules.taskmanager.cloud.rules.summary import Note
+from modules.taskmanager.cloud.rules.targets import unfit_agent
 
 
 class Observation(Struct, frozen=True):
@@ -321,7 +322,7 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     """End the entry if its agent cannot roll back, or has sent no report for `timeoutSeconds`."""
     fleet = context.fleet
     requested = entry.reason_code == codes.ROLLBACK_REQUESTED
-    if requested and fleet.cannot_roll_back(entry.node_name):
+    if requested and (fleet.is_upstream(entry.node_name) or unfit_agent(job, entry.node_name, context)):
         return _unhealthy(entry, f"{entry.reason}; the agent is too old to roll back on request", context)
 
     # While the hubs are not open, the host cannot report, so nothing times out.

@@ -53,8 +53,7 @@ def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, unti
 def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
     """Return why the host, and not the new release, may be the reason that its Node is unhealthy, or None.
 
-    The host may be disconnected, may have just come back, or may be shutting down. Return None for an agent that is
-    too old to report the state of its host.
+    The host may be disconnected, may have just come back, or may be shutting down.
     """
     health = _health(job, entry, context)
     name = entry.node_name

@@ -16,11 +16,11 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.node import Node, is_ready, ready_changed_at, version_of
 from beehive.api.objects.kind_specs import work_of
-from beehive.api.objects.kinds import can_understand, verifies
+from beehive.api.objects.kinds import verifies
 from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.messages.fleet import SendToNode
 from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods
-from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
+from beehive.messages.tasks import TaskReport
 from modules.rules.health_requests import HealthRequests
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature, find_feature
@@ -146,7 +146,7 @@ class Verifier(Feature):
         ]
         async for state, entry in self._term.yielder.between(stored):
             session = self._cache.sessions.get(entry.node_name)
-            if session and ROLLBACK_FEATURE in session.features and can_understand(state.job.spec, session.features):
+            if session and not session.legacy and self._cache.fleet().can_run(session.node, state.job.spec):
                 key = entry.node_name, session.epoch
                 self._rollbacks[key] = former.get(key, now)
                 if self._rollbacks[key] <= now:

@@ -4,24 +4,25 @@ import pytest
 
 from tests.support.fakes.jobs import NEW
 from tests.support.rollouts.cases import SOAK, fleet, start
-from tests.support.rollouts.hosts import BROKER, FIFTH
+from tests.support.rollouts.hosts import UPSTREAM
 from tests.support.samples.noderollouts import CANARY, REST
 
 DAY = 86400
-MAY_BE_UNREADY = {"allowNotReady": True, "verify": {"node": "None"}}
+EDGECORE = {"target": None}
+MAY_BE_UNREADY = {**EDGECORE, "allowNotReady": True, "verify": {"node": "None"}}
 
 
 @pytest.fixture(params=[-DAY, 0, DAY], ids=["behind", "right", "ahead"])
 def sim(request):
-    """A fleet with the canaries a and b. Their agents cannot explain a lapse, so that each one counts."""
-    sim = fleet("ab", agent=FIFTH)
+    """A fleet with the canaries a and b. They have only EdgeCore, so each lapse counts."""
+    sim = fleet("ab", agent=UPSTREAM)
     sim.clock_errors["b"] = request.param
     return sim
 
 
 def upgrade_canaries_by_hand(sim):
     for name in "ab":
-        sim.change_on_host(name, NEW, BROKER)
+        sim.change_on_host(name, NEW)
 
 
 def test_canary_that_had_the_version_and_was_not_ready_before_says_nothing(sim):
@@ -29,7 +30,7 @@ def test_canary_that_had_the_version_and_was_not_ready_before_says_nothing(sim):
     sim.set_ready("b", False)
     sim.run(60)
 
-    start(sim)
+    start(sim, template=EDGECORE)
     sim.run(SOAK)
 
     assert sim.status.phase == "Completed"
@@ -38,7 +39,7 @@ def test_canary_that_had_the_version_and_was_not_ready_before_says_nothing(sim):
 def test_canary_that_had_the_version_must_stay_ready(sim):
     upgrade_canaries_by_hand(sim)
     sim.run(60)
-    start(sim)
+    start(sim, template=EDGECORE)
 
     sim.set_ready("b", False)
     sim.run(60)
@@ -70,8 +71,8 @@ def test_failed_node_with_the_version_recovers_only_by_becoming_ready(sim, becom
     sim.set_ready("b", False)
     sim.set_ready("b", True)
     sim.refusals["b"] = {"code": "RollbackFailed", "to_version": NEW}
-    sim.on_start = lambda _, name: name == "b" and sim.change_on_host(name, NEW, BROKER)
-    sim.apply(template={"target": BROKER, "failureTolerate": "50%"}, stages=[{**CANARY, "soakSeconds": SOAK}, REST])
+    sim.on_start = lambda _, name: name == "b" and sim.change_on_host(name, NEW)
+    sim.apply(template={"failureTolerate": "50%"}, stages=[{**CANARY, "soakSeconds": SOAK}, REST])
     sim.run()
 
     if becomes_ready_again:

@@ -18,7 +18,7 @@ from tests.support.rollouts.cases import (
     soaking,
     start,
 )
-from tests.support.rollouts.hosts import BROKER, CURRENT, FIFTH, SIXTH, Program
+from tests.support.rollouts.hosts import BROKER, Program
 from tests.support.rollouts.simulation import HOLD, RolloutSimulation
 from tests.support.samples.noderollouts import REST
 
@@ -32,9 +32,8 @@ HALF = {"failureTolerate": "50%"}
 
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize(("shuts_down", "reason"), [(True, "NodesAway"), (False, "HealthUnknown")])
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_down, reason, has_crashed, agent):
-    sim = soaking(agent=agent)
+def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_down, reason, has_crashed):
+    sim = soaking()
     sim.run(SOAK / 2)
     sim.leave("a", shuts_down=shuts_down)
     sim.run()
@@ -46,18 +45,14 @@ def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_
     sim.come_back("a")
     sim.run()
     sim.run(SOAK / 2 - 200 + (0 if shuts_down else SOAK))  # A new host is not expected to lose its power.
-    has_lasting_doubt = agent == SIXTH and not shuts_down
-    assert sim.status.reason == (
-        "NodesUnhealthy" if has_crashed else "HealthUnknown" if has_lasting_doubt else "Soaking"
-    )
+    assert sim.status.reason == ("NodesUnhealthy" if has_crashed else "Soaking")
     sim.run(200)
     assert sim.versions(BROKER) == {OLD if has_crashed else NEW: 4}
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
 @pytest.mark.parametrize(("away", "reason"), [(NIGHT, "AllStagesPassed"), (2 * DAY, "HealthUnknown")])
-def test_host_keeps_its_proof_while_it_is_off_for_no_longer_than_usual(away, reason, agent):
-    sim = soaking(stage={"approval": "Manual"}, agent=agent)
+def test_host_keeps_its_proof_while_it_is_off_for_no_longer_than_usual(away, reason):
+    sim = soaking(stage={"approval": "Manual"})
     sim.run(SOAK)
     sim.leave("a", shuts_down=True)
     sim.run()
@@ -69,10 +64,9 @@ def test_host_keeps_its_proof_while_it_is_off_for_no_longer_than_usual(away, rea
     assert sim.status.phase == "Completed"
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_usual_absence_is_no_proof(agent):
+def test_usual_absence_is_no_proof():
     """Unlike a host that leaves in the hour after its upgrade, this one raises no doubt. It has only run too little."""
-    sim = soaking(stage={"soakSeconds": 6 * 3600}, agent=agent)
+    sim = soaking(stage={"soakSeconds": 6 * 3600})
     sim.run(2 * 3600)
     sim.leave("a", shuts_down=True)
     sim.run()
@@ -85,9 +79,8 @@ def test_usual_absence_is_no_proof(agent):
     assert sim.status.phase == "Completed"
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_canaries_need_not_be_online_together(agent):
-    sim = soaking("ab", agent=agent)
+def test_canaries_need_not_be_online_together():
+    sim = soaking("ab")
     sim.leave("b", shuts_down=True)
     sim.run()
     sim.run(2 * SOAK)
@@ -100,9 +93,8 @@ def test_canaries_need_not_be_online_together(agent):
     assert sim.status.phase == "Completed"
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_time_in_which_the_cloud_was_off_with_its_hosts_does_not_count(agent):
-    sim = soaking(agent=agent)
+def test_time_in_which_the_cloud_was_off_with_its_hosts_does_not_count():
+    sim = soaking()
     sim.run(SOAK / 2)
     sim.leave("a", shuts_down=True)
     sim.now += NIGHT
@@ -156,9 +148,8 @@ def test_stage_passes_without_the_hosts_that_it_tolerates_only_if_one_has_soaked
     assert (sim.status.phase, sim.status.stages[0].not_observed[-4:]) == ("Completed", "on b")
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
-    sim = soaking(agent=agent)
+def test_release_that_cuts_the_network_after_each_boot_never_soaks():
+    sim = soaking()
     for _ in range(8):
         sim.run(SOAK / 4)
         sim.leave("a")
@@ -175,12 +166,9 @@ def test_release_that_cuts_the_network_after_each_boot_never_soaks(agent):
     assert sim.status.phase == "Completed"
 
 
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_large_stage_times_a_sample_of_its_hosts(monkeypatch, agent):
-    monkeypatch.setattr("modules.rollout.plan.soaks.verdicts._MAX_TIMED", 8)
+def test_large_stage_remembers_a_sample_of_its_hosts(monkeypatch):
+    monkeypatch.setattr("modules.rollout.plan.soaks.verdicts._MAX_REMEMBERED", 8)
     sim = RolloutSimulation(32)
-    for host in sim.hosts.values():
-        host.agent = agent
     sim.apply(template={"target": BROKER, "concurrency": 32}, stages=[{**REST, "soakSeconds": SOAK}])
     sim.run()
     for name in sim.nodes:
@@ -350,17 +338,6 @@ def test_node_that_is_not_ready_counts_only_once_its_agent_has_answered():
     assert sim.status.failure is None
 
 
-@pytest.mark.parametrize("event", ["night", "stop"])
-def test_older_agent_is_judged_as_before(event):
-    sim = soaking(agent=FIFTH)
-    if event == "night":
-        sim.leave("a", shuts_down=True)
-    else:
-        broker(sim).health = STOPPED
-    sim.run()
-    assert sim.status.failure.reason == "NodesUnhealthy"
-
-
 def test_service_that_somebody_stops_pauses_the_soak():
     sim = soaking()
     broker(sim).health = STOPPED
@@ -390,9 +367,8 @@ def in_fourth_stage(tolerance="50%"):
 
 
 @pytest.mark.parametrize("again", [False, True])
-@pytest.mark.parametrize("agent", [CURRENT, SIXTH])
-def test_crash_beyond_the_tolerance_stops_the_catch_up_until_that_host_has_soaked_again(again, agent):
-    sim = soaking(agent=agent)
+def test_crash_beyond_the_tolerance_stops_the_catch_up_until_that_host_has_soaked_again(again):
+    sim = soaking()
     sim.run(SOAK)
     sim.add_node("late")
     broker(sim).crash(sim.now, restarts=True)

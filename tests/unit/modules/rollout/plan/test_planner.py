@@ -12,7 +12,7 @@ from modules.rollout.plan.model import CheckResult
 from modules.rollout.plan.nodes import observe
 from modules.rollout.plan.nodes.classify import Snapshot
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollouts.hosts import FIRST, Program
+from tests.support.rollouts.hosts import Program
 from tests.support.rollouts.simulation import RolloutSimulation, job_size
 from tests.support.samples.noderollouts import CANARY, REST
 
@@ -483,11 +483,11 @@ def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothi
 def test_history_is_pruned_and_an_undo_needs_none_of_it(shows_versions):
     sim = RolloutSimulation()
     sim.shows_versions = shows_versions
-    sim.add_node("first", agent=FIRST)
+    sim.add_node("first")
     sim.apply(historyLimit=2)
     for number in range(6):
         sim.run()
-        sim.add_node(f"joiner-{number}", agent=FIRST)
+        sim.add_node(f"joiner-{number}")
     sim.run()
     assert (len(sim.created), len(sim.jobs), sim.status.done) == (7, 4, "7/7")
     assert sim.created[0].metadata.name in sim.jobs, "the stage's job is kept in addition"

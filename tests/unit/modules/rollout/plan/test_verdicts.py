@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from beehive.api.objects.nodeupgradejob import LabelSelector
 from beehive_cli.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.rollouts.hosts import BROKER, CURRENT, EXIT, SECOND
+from tests.support.rollouts.hosts import BROKER, CURRENT, EXIT, UPSTREAM
 from tests.support.rollouts.simulation import RolloutSimulation
 from tests.support.samples.noderollouts import CANARY, REST
 
@@ -58,12 +58,12 @@ def test_lost_agents_within_the_tolerance_are_named():
     assert render.gaps(sim.rollout) == ["Not observed in stage canary: the target's health, which is unknown, on b."]
 
 
-def test_rollout_goes_on_with_an_older_agent_and_says_so():
-    sim, _ = soaking(SECOND)
+def test_rollout_goes_on_with_kubeedges_edgecore_and_says_so():
+    sim, _ = soaking(UPSTREAM, template={"target": None})
     sim.online.remove("a")
     sim.run(700)
     assert sim.status.phase == "Completed"
-    assert sim.status.stages[0].not_observed == "the target's health, as the agent is too old, on a"
+    assert sim.status.stages[0].not_observed == "the target's health, which is not reported, on a"
 
 
 @pytest.mark.parametrize("crashes_again", [False, True])

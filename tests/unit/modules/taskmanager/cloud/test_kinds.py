@@ -10,15 +10,26 @@ from beehive.api.objects.kinds import CONFIG_UPDATES, PULLS, REBOOTS, decode_spe
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
 from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
 from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
-from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
+from beehive.messages.tasks import RollBackTask, StartTask
 from modules.taskmanager.cloud.plan import plan
-from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, nodes, phases, result, success
+from tests.support.fakes.jobs import (
+    AGENT,
+    OLD_AGENT,
+    START,
+    a_job,
+    a_node,
+    a_report,
+    fleet,
+    nodes,
+    phases,
+    result,
+    success,
+)
 from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import updates_of
 
 IMAGES = ["nginx:1.27", "registry.example/app@sha256:" + "a" * 64]
 FIELDS = {"modules.edgeHub.heartbeat": "30"}
-RELEASED_FEATURES = ("rollback", "targets", "prefetch")
 
 
 def pull(*names, **fields):
@@ -45,8 +56,8 @@ def updated(**more):
 @pytest.mark.virtual_time
 async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(environment):
     cluster = ControllerHarness(environment, "a", "b", "old")
-    cluster.connect("a", "b", features=FEATURES)
-    cluster.connect("old", features=RELEASED_FEATURES)
+    cluster.connect("a", "b")
+    cluster.connect("old", agent=OLD_AGENT)
     async with cluster.run_controller():
         apply(cluster, pull("a", "b", "old", concurrency=3, failureTolerate="1"))
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the starts")
@@ -75,7 +86,7 @@ async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(env
 @pytest.mark.virtual_time
 async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment):
     cluster, renewal = ControllerHarness(environment, "a"), ["version 1"]
-    cluster.connect("a", features=FEATURES)
+    cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: renewal[0])
         apply(cluster, update("a"))
@@ -96,7 +107,7 @@ async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment)
 @pytest.mark.virtual_time
 async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_node_is_ready(environment):
     cluster = ControllerHarness(environment, "a", "b")
-    cluster.connect("a", "b", features=FEATURES)
+    cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.peers.answer(GetLeaseRenewal, lambda _: "version 1")
         apply(cluster, update("a", "b", verify={"timeoutSeconds": 30}))
@@ -110,12 +121,12 @@ async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_nod
 @pytest.mark.virtual_time
 async def test_agent_that_was_downgraded_in_mid_task_is_not_sent_the_task(environment):
     cluster = ControllerHarness(environment, "a")
-    cluster.connect("a", features=FEATURES)
+    cluster.connect("a")
     async with cluster.run_controller():
         apply(cluster, update("a", rollback={"job": "earlier"}))
         await cluster.until(cluster.started, "the start")
         assert sent_of_type(cluster, StartTask)[0].spec.work.restores == "earlier"
-        cluster.connect("a", features=RELEASED_FEATURES)
+        cluster.connect("a", agent=OLD_AGENT)
         await cluster.advance()
         assert cluster.started() == ["a#1"]
 
@@ -128,7 +139,7 @@ def job_with(spec, name, created):
 def settled(jobs, known, **updates):
     """Plan until nothing changes, and return each job's phases."""
     by_uid = {job.metadata.uid: job for job in jobs}
-    online = fleet(*known, features=dict.fromkeys(known, FEATURES))
+    online = fleet(*known)
     while statuses := plan(by_uid, known, online, updates_of(**updates), START).statuses:
         by_uid |= {uid: replace(by_uid[uid], status=status) for uid, status in statuses.items()}
     return [job.status for job in by_uid.values()]
@@ -173,7 +184,7 @@ def test_status_of_the_largest_pull_fits_into_the_object():
 
 
 def inventory(**fields):
-    return {INVENTORY: encoded(Inventory(**fields))}
+    return {INVENTORY: encoded(Inventory(agent_version=AGENT, **fields))}
 
 
 def test_reboot_is_for_the_hosts_that_allow_it_and_the_inventory_does_not_decide_if_it_is_needed():
@@ -202,7 +213,7 @@ def test_upgrade_of_the_agent_that_may_reboot_waits_for_etcd():
 @pytest.mark.virtual_time
 async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_rest(environment):
     cluster = ControllerHarness(environment, "a", "b")
-    cluster.connect("a", "b", features=FEATURES)
+    cluster.connect("a", "b")
     async with cluster.run_controller():
         for name in ("a", "b"):
             cluster.change_node(name, annotations=inventory(allows_reboot=True))
@@ -220,7 +231,7 @@ async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_
 @pytest.mark.virtual_time
 async def test_deferred_node_gives_up_its_slot_and_cordon_and_is_asked_again(environment):
     cluster = ControllerHarness(environment, "a", "b")
-    cluster.connect("a", "b", features=FEATURES)
+    cluster.connect("a", "b")
     async with cluster.run_controller():
         cluster.apply("a", "b", failure_tolerate="0")
         await cluster.until(cluster.started, "the start")

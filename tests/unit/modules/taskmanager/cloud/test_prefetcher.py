@@ -7,7 +7,7 @@ from beehive.api.objects.noderollout import PREFETCH_LABEL, UID_LABEL
 from beehive.api.objects.nodeupgradejob import Prefetch, Rollback, Window
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import JobChanged
-from beehive.messages.tasks import FEATURES, PrefetchReport, PrefetchTask
+from beehive.messages.tasks import PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.prefetch.prefetcher import RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, phases
 from tests.support.taskmanager.controller import ControllerHarness
@@ -19,7 +19,7 @@ ONE, TWO = Prefetch(concurrency=1), Prefetch(concurrency=2)
 @pytest.fixture
 async def cluster(environment):
     made = ControllerHarness(environment, *"abcd")
-    made.connect(*"abcd", features=FEATURES)
+    made.connect(*"abcd")
     return made
 
 
@@ -95,8 +95,8 @@ async def test_node_whose_prefetch_failed_starts_in_its_turn(cluster):
         assert (cluster.started(), cluster.status().prefetched) == (["a#1"], 0)
 
 
-async def test_agent_without_the_feature_is_upgraded_without_a_prefetch(cluster):
-    cluster.connect("a")
+async def test_kubeedges_edgecore_is_upgraded_without_a_prefetch(cluster):
+    cluster.connect("a", legacy=True)
     async with cluster.run_controller():
         cluster.apply("a", prefetch=ONE)
         assert (await asked(cluster), cluster.started()) == ([], ["a#1"])
@@ -114,7 +114,7 @@ async def test_disconnected_node_gives_up_its_slot_and_is_asked_again(cluster):
         assert await asked(cluster) == ["a"]
         cluster.disconnect("a")
         assert await asked(cluster) == ["b"]
-        cluster.connect("a", "b", features=FEATURES)
+        cluster.connect("a", "b")
         assert await asked(cluster) == ["b"]
         await report(cluster, "a", "")
         assert await asked(cluster) == ["-a"]

@@ -5,7 +5,7 @@ import pytest
 from beehive.api.objects.kinds import PULLS, decode_spec, nest_spec
 from beehive.messages.kubernetes import OtherJobChanged
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
-from beehive.messages.tasks import FEATURES, StartTask
+from beehive.messages.tasks import StartTask
 from beehive.runtime.tracing import format_body
 from modules.taskmanager.cloud.features.images.logins import REFRESH_SECONDS
 from tests.support.fakes.jobs import a_report
@@ -20,7 +20,7 @@ def logins(password):
 
 
 def create(cluster, *nodes):
-    cluster.connect(*nodes, features=FEATURES)
+    cluster.connect(*nodes)
     fields = {"images": ["r.example/app"], "nodeNames": nodes, "imageSecrets": "a/b, c/d"}
     return OtherJobChanged(job=cluster.store.add_job("north", decode_spec(PULLS, nest_spec(PULLS, fields))))
 

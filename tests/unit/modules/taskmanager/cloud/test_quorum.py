@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from beehive.api.nodes.inventory import AGENT_CONNECTED
+from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.nodes.node import CONTROL_PLANE_LABEL, EDGE_LABEL, ETCD_LABEL, NodeCondition
 from beehive.api.objects.etcd import Turn, decode_turn, encode_turn
 from beehive.api.objects.nodeupgradejob import Verification
@@ -11,15 +11,13 @@ from beehive.environment import Environment, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import SwapTurn
 from beehive.messages.tasks import (
-    FEATURES,
-    STOP_LEASE_FEATURE,
     LeaseRequest,
     RollBackTask,
     StartTask,
     StopLease,
     TaskReport,
 )
-from tests.support.fakes.jobs import NEW, phases, success
+from tests.support.fakes.jobs import NEW, OLD, OLD_AGENT, phases, success
 from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
@@ -290,7 +288,7 @@ def set_connection(cluster, name, is_connected):
     cluster.change_node(name)
 
 
-@pytest.mark.parametrize("then", ["member stops", "returns", "annotation removed", "turn ended"])
+@pytest.mark.parametrize("then", ["member stops", "returns", "turn ended"])
 @pytest.mark.parametrize("erased_by", ["retry", "deletion"])
 async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_is_gone(environment, erased_by, then):
     cluster = ControllerHarness(environment, "a", "b")
@@ -319,8 +317,6 @@ async def test_etcd_node_waits_for_a_host_that_is_still_cut_off_when_its_entry_i
             await answer(cluster, "a", job.metadata.uid, 2)
         elif then == "turn ended":
             cluster.store.turn = ""
-        elif then == "annotation removed":
-            cluster.change_node("a", annotations={})
         await probe_two(cluster, 3, silent=("a",) if then == "member stops" else ())
         assert "b#1" in cluster.started()
 
@@ -369,9 +365,9 @@ async def test_two_busy_etcd_hosts_do_not_wait_for_each_other(environment, then)
 # ---- the turn -------------------------------------------------------------------------------------------------------
 
 
-def two_servers(environment, features=FEATURES):
+def two_servers(environment):
     cluster = ControllerHarness(environment, "a", "b")
-    cluster.connect("a", "b", features=features)
+    cluster.connect("a", "b")
     return cluster
 
 
@@ -386,7 +382,7 @@ async def ask_to_stop(cluster, uid):
 
 
 async def test_unobserved_control_planes_go_one_at_a_time_until_each_is_ready_and_need_no_permission(environment):
-    cluster = two_servers(environment, features=(STOP_LEASE_FEATURE,))
+    cluster = two_servers(environment)
     async with cluster.run_controller():
         for name in "ab":
             cluster.change_node(name, labels={EDGE_LABEL: "", CONTROL_PLANE_LABEL: ""})
@@ -405,7 +401,7 @@ async def test_unobserved_control_planes_go_one_at_a_time_until_each_is_ready_an
 
 
 async def test_turn_outlives_its_job_and_its_leader(environment):
-    cluster = two_servers(environment, features=())
+    cluster = two_servers(environment)
     async with cluster.run_controller():
         await probe_two(cluster, 1)
         uid = cluster.apply("a").metadata.uid
@@ -498,10 +494,14 @@ async def test_rollback_after_a_failed_verification_waits_until_etcd_can_spare_t
 
 
 async def test_response_to_a_cancel_that_crosses_a_new_start_does_not_end_the_turn(environment):
-    cluster = two_servers(environment, features=())
+    """The host does not ask for a permission, because its agent is old. The agent's own upgrade reboots it."""
+    cluster = two_servers(environment)
+    inventory = Inventory(targets=(TargetInfo(name="beehive", version=OLD, agent=True, reboots=True),))
     async with cluster.run_controller():
+        cluster.change_node("a", annotations={INVENTORY: encoded(inventory)})
+        cluster.connect("a", agent=OLD_AGENT)
         await probe_two(cluster, 1)
-        uid = cluster.apply("a").metadata.uid
+        uid = cluster.apply("a", target="beehive").metadata.uid
         await probe_two(cluster, 1)
         await probe_two(cluster, 1, critical=("a",))
         await probe_two(cluster, 1)

@@ -9,19 +9,19 @@ from beehive.api.objects.noderebootpolicy import CLEARED, HALTED
 from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
 from beehive.messages.kubernetes import OtherJobChanged, Rejected
-from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
+from beehive.messages.tasks import PrefetchReport, PrefetchTask
 from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
-from tests.support.fakes.jobs import phases, success
+from tests.support.fakes.jobs import AGENT, phases, success
 from tests.support.taskmanager.controller import ControllerHarness
 
 pytestmark = pytest.mark.virtual_time
 
 
 class Rebooting(ControllerHarness):
-    def __init__(self, environment, features=FEATURES):
+    def __init__(self, environment):
         super().__init__(environment, "a", "b")
-        self.connect("a", "b", features=features)
-        self.inventory = {INVENTORY: encoded(Inventory(allows_reboot=True, capabilities=features))}
+        self.connect("a", "b")
+        self.inventory = {INVENTORY: encoded(Inventory(agent_version=AGENT, allows_reboot=True))}
         self.drained = []
 
     def serve(self):
@@ -79,13 +79,6 @@ async def test_host_that_cannot_tell_is_started(environment, is_silent):
         assert (cluster.drained, cluster.started()) == (["a"], ["a#1"])
 
 
-async def test_released_agent_is_neither_asked_nor_drained_for_nothing(environment):
-    cluster = Rebooting(environment, tuple(one for one in FEATURES if one != REBOOT_QUERY_FEATURE))
-    async with cluster.run_controller():
-        await cluster.begin()
-        assert (set(phases(cluster.status()).values()), cluster.asked()) == ({"Skipped/RebootNotRequired"}, [])
-
-
 @pytest.mark.parametrize("is_new_leader", [False, True])
 @pytest.mark.parametrize(("value", "expected"), [(HALTED, (False, [])), ("", (True, ["a#1"]))])
 async def test_draining_host_loses_its_turn_to_a_halt_but_not_to_a_pause(environment, value, expected, is_new_leader):
@@ -130,7 +123,7 @@ async def test_next_host_waits_until_the_policy_has_judged_the_last(environment)
         assert "b#1" in cluster.started()
 
 
-async def test_renewal_skips_a_host_that_reports_no_certificate_as_a_released_agent_does(environment):
+async def test_renewal_skips_a_host_that_reports_no_certificate(environment):
     cluster = Rebooting(environment)
 
     async with cluster.run_controller():

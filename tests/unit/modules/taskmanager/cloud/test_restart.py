@@ -5,9 +5,10 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.environment import Environment
-from beehive.messages.fleet import ListOnline, NodesRefused, Online, PresenceChanged, Session
+from beehive.messages.fleet import ListOnline, NodesRefused, Online, PresenceChanged
 from beehive.messages.kubernetes import (
     JobChanged,
     Jobs,
@@ -491,11 +492,12 @@ async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(enviro
     async with cluster.run_controller():
         cluster.apply("a", "b", timeout_seconds=60)
         await cluster.until(cluster.started, "the first one starts")
+        sessions = cluster.sessions
         cluster.sessions, cluster.open_since = {}, 0.0
         cluster.peers.publish(PresenceChanged(open_since=0.0, relist=True))
         await cluster.advance(600)
         assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
-        cluster.sessions = {name: Session(name, 99, environment.now()) for name in "ab"}
+        cluster.sessions = {name: replace(one, epoch=99, since=environment.now()) for name, one in sessions.items()}
         cluster.open_since = environment.now()
         cluster.peers.publish(PresenceChanged(open_since=cluster.open_since, relist=True))
         await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "its start may have been lost", limit=1)

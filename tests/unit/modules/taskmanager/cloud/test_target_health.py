@@ -9,7 +9,7 @@ from beehive.api.nodes.inventory import INVENTORY, Health
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Verification
 from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.messages.fleet import InventoryReported
-from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
+from beehive.messages.tasks import RollBackTask, WatchHealth
 from beehive_cli.display.formatting import table
 from beehive_cli.job import render, watch
 from beehive_cli.node import render as node_render
@@ -42,7 +42,7 @@ class HealthHarness(ControllerHarness):
 @asynccontextmanager
 async def changing(environment, **spec):
     site = HealthHarness(environment, "a", "b")
-    site.connect("a", "b", features=FEATURES)
+    site.connect("a", "b")
     async with site.run_controller():
         site.apply("a", "b", failure_tolerate="1", **spec)
         await site.until(site.started, "a is started")
@@ -69,7 +69,7 @@ async def test_host_whose_rollback_failed_uses_the_budget_while_its_agent_is_gon
         site.disconnect("a")
         await site.advance(10)
         assert "a (RollbackFailed, and its agent has not reported since)" in site.status().waiting
-        site.connect("a", features=FEATURES)
+        site.connect("a")
         await site.report(WELL)
         assert site.started() == ["a#1", "b#1"]
 
@@ -103,7 +103,7 @@ async def test_host_that_loses_its_power_while_it_is_verified_is_not_rolled_back
         site.disconnect("a")
         await site.advance(400)
         if outcome != "stays away":
-            site.connect("a", features=FEATURES)
+            site.connect("a")
             await site.report(WELL)
             await site.advance(30)
             site.report_node("a", NEW, ready=outcome == "returns Ready")
@@ -138,7 +138,7 @@ def test_how_many_of_two_nodes_start_beside_a_third(own, other, spec, started):
     texts = {"a": own, "b": own, "c": other}
     nodes = {name: a_node(name, NEW, annotations={INVENTORY: text}) for name, text in texts.items()}
     job = a_job("a", "b", target="broker", concurrency=2, disruption_budget=DisruptionBudget(), **spec)
-    online = fleet(*nodes, features=dict.fromkeys(nodes, FEATURES))
+    online = fleet(*nodes)
     assert settled(job, nodes=nodes, online=online).status.in_progress == started
 
 

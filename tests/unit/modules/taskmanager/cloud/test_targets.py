@@ -9,19 +9,18 @@ from beehive.api.objects.noderollout import RELEASE_ANNOTATION
 from beehive.api.objects.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE
 from beehive_cli.job.plan.etcd import with_verdict
 from beehive_cli.job.plan.preview import lines, preview
-from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
+from tests.support.fakes.jobs import AGENT, NEW, OLD, START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.controller import ControllerHarness
 from tests.support.taskmanager.planning import begun
 
-AGENT = TargetInfo(name="beehive", version="v0.1.0", agent=True)
+BEEHIVE = TargetInfo(name="beehive", version="v0.1.0", agent=True)
 EDGECORE = TargetInfo(name="edgecore", version=OLD, shown_by_node=True)
 
 
 def annotations(*targets):
-    return {INVENTORY: encoded(Inventory(targets=targets, default_target=targets[0].name, capabilities=FEATURES))}
+    return {INVENTORY: encoded(Inventory(agent_version=AGENT, targets=targets, default_target=targets[0].name))}
 
 
 def host(name, *targets, connected=True, **more):
@@ -35,9 +34,9 @@ def by_name(*nodes):
 
 
 MIXED = by_name(
-    host("unlabelled", AGENT, edge=False),
-    host("current", EDGECORE, replace(AGENT, version="v0.2.0")),
-    host("newer", EDGECORE, replace(AGENT, version="v0.3.0")),
+    host("unlabelled", BEEHIVE, edge=False),
+    host("current", EDGECORE, replace(BEEHIVE, version="v0.2.0")),
+    host("newer", EDGECORE, replace(BEEHIVE, version="v0.3.0")),
     host("other", EDGECORE),
     host("released"),
     a_node("no-agent", edge=False),
@@ -45,19 +44,19 @@ MIXED = by_name(
 
 
 def test_host_whose_packages_may_have_a_newer_revision_is_asked_but_not_by_a_rollout():
-    nodes = by_name(host("current", EDGECORE, replace(AGENT, version="v0.2.0", revisions=True)))
+    nodes = by_name(host("current", EDGECORE, replace(BEEHIVE, version="v0.2.0", revisions=True)))
     job = a_job(label_selector=LabelSelector(), target="beehive", version="v0.2.0")
-    status = begun(job, nodes, online=fleet(*nodes, features={"current": FEATURES})).status
+    status = begun(job, nodes, online=fleet(*nodes)).status
     assert phases(status) == {"current": "InProgress"}
     job = replace(job, metadata=replace(job.metadata, annotations={RELEASE_ANNOTATION: '{"id": "a"}'}))
-    status = begun(job, nodes, online=fleet(*nodes, features={"current": FEATURES})).status
+    status = begun(job, nodes, online=fleet(*nodes)).status
     assert phases(status) == {"current": "Skipped/AlreadyAtVersion"}
 
 
 def test_selector_covers_edge_nodes_and_those_that_report_the_target():
     job = a_job(label_selector=LabelSelector(), target="beehive", version="v0.2.0", concurrency=9)
-    features = {name: FEATURES for name in MIXED if name != "released"}
-    status = begun(job, MIXED, online=fleet(*MIXED, features=features)).status
+    versions = dict.fromkeys(MIXED, AGENT) | {"released": None}
+    status = begun(job, MIXED, online=fleet(*MIXED, agent_versions=versions)).status
     assert phases(status) == {
         "current": "Skipped/AlreadyAtVersion",
         "newer": "Skipped/Newer",
@@ -69,21 +68,17 @@ def test_selector_covers_edge_nodes_and_those_that_report_the_target():
     assert "unlabelled" not in phases(begun(a_job(label_selector=LabelSelector()), MIXED).status)
 
 
-def test_agent_that_needs_three_numbers_is_skipped_whatever_it_reports():
-    versions = {"behind": "v2.9", "ahead": "v2.100", "old": "", "misreading": "v3.0.2"}
+def test_versions_with_two_numbers_are_compared():
+    versions = {"behind": "v2.9", "ahead": "v2.100"}
     nodes = by_name(*(host(name, TargetInfo(name="broker", version=one)) for name, one in versions.items()))
-    former = tuple(one for one in FEATURES if one != VERSIONS_FEATURE)
-    features = {"behind": FEATURES, "ahead": FEATURES, "old": former, "misreading": former}
-    job = a_job(*nodes, target="broker", version="2.90", concurrency=9)
-    assert phases(begun(job, nodes, online=fleet(*nodes, features=features)).status) == {
-        "behind": "InProgress",
-        "ahead": "Skipped/Newer",
-        **dict.fromkeys(("old", "misreading"), "Skipped/AgentTooOld"),
-    }
+
+    status = begun(a_job(*nodes, target="broker", version="2.90", concurrency=9), nodes).status
+
+    assert phases(status) == {"behind": "InProgress", "ahead": "Skipped/Newer"}
 
 
 def test_preview_uses_the_inventory():
-    nodes = MIXED | by_name(host("away", AGENT, connected=False))
+    nodes = MIXED | by_name(host("away", BEEHIVE, connected=False))
     job = a_job(*nodes, target="beehive", version="v0.2.0", on_offline="Wait")
     assert lines(preview(job, (), nodes, START))[:-1] == [
         "Would upgrade 1 of 7 nodes selected to beehive v0.2.0, 1 at a time.",
@@ -94,14 +89,15 @@ def test_preview_uses_the_inventory():
         "      1  skipped            current: already at v0.2.0",
         "      1  skipped            newer: runs v0.3.0, which is newer, and allowDowngrade is false",
         "      1  skipped            other: has no target beehive; it has edgecore",
-        "      1  skipped            released: its agent is too old for this job; it lacks: targets",
+        "      1  skipped            released: its agent is too old; "
+        "beehive status prints the command that upgrades it",
     ]
 
 
 @pytest.mark.parametrize(("target", "phase"), [("beehive", "InProgress"), ("edgecore", "Pending/QuorumAtRisk")])
 def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
-    nodes = by_name(host("a", EDGECORE, AGENT, labels={ETCD_LABEL: "true"}))
-    online, quorum = fleet("a", features={"a": FEATURES}), QuorumEvaluated(critical_nodes=("a",))
+    nodes = by_name(host("a", EDGECORE, BEEHIVE, labels={ETCD_LABEL: "true"}))
+    online, quorum = fleet("a"), QuorumEvaluated(critical_nodes=("a",))
     assert phases(begun(a_job("a", target=target), nodes, online=online, quorum=quorum).status) == {"a": phase}
     expected = with_verdict(preview(a_job("a", target=target), (), nodes, START), nodes, quorum, START)
     assert [group.phase for group in expected.groups] == [phase.partition("/")[0]]
@@ -111,14 +107,15 @@ def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
 @pytest.mark.parametrize("role", [{}, {ETCD_LABEL: "true"}], ids=["edge", "unobserved etcd"])
 async def test_agent_is_upgraded_without_a_cordon_and_has_its_own_history(environment, role):
     cluster = ControllerHarness(environment, "a")
-    cluster.connect("a", features=FEATURES)
+    cluster.connect("a")
     async with cluster.run_controller():
         cluster.peers.answer(CheckDrainAccess, lambda _: None)
         cluster.report_node("a", OLD)
         job = cluster.apply("a", target="beehive", drain=Drain())
         await cluster.advance()
         assert cluster.started() == [], "the inventory is not on the Node yet"
-        cluster.change_node("a", annotations=annotations(EDGECORE, AGENT), labels={EDGE_LABEL: "", **role})
+        cluster.change_node("a", annotations=annotations(EDGECORE, BEEHIVE), labels={EDGE_LABEL: "", **role})
+        cluster.report_agent("a")
         await cluster.until(cluster.started, "the node starts")
         assert (cluster.sent_to_nodes[0][1].spec.target, cluster.is_cordoned("a")) == ("beehive", False)
         await cluster.deliver("a", success(uid=job.metadata.uid, from_version=OLD))

@@ -15,9 +15,9 @@ from beehive.messages.kubernetes import (
     Pods,
     Rejected,
 )
-from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
+from beehive.messages.tasks import RollBackTask, StartTask
 from modules.taskmanager.cloud.features.verification.verifier import ROLLBACK_RESEND_SECONDS
-from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
+from tests.support.fakes.jobs import NEW, OLD, OLD_AGENT, a_report, phases, result, rolled_back, success
 from tests.support.taskmanager.controller import ControllerHarness, unreachable
 
 pytestmark = pytest.mark.virtual_time
@@ -30,7 +30,7 @@ async def cluster(environment):
     """Two connected nodes with current agents. A kubelet maintains each Node."""
     made = ControllerHarness(environment, "a", "b")
     made.store.leases = {"a", "b"}
-    made.connect("a", "b", features=FEATURES)
+    made.connect("a", "b")
     return made
 
 
@@ -74,7 +74,7 @@ async def request_rollback(cluster):
 async def test_healthy_node_needs_no_more_requests_than_without_verification(environment):
     async def requests(mode):
         cluster = ControllerHarness(environment, "a", "b")
-        cluster.connect("a", "b", features=FEATURES)
+        cluster.connect("a", "b")
         async with started(cluster, {"node": mode}):
             cluster.report_node("a", NEW)
             await succeed(cluster)
@@ -186,7 +186,7 @@ async def test_rollback_is_repeated_periodically_on_reconnect_and_by_a_new_leade
         await request_rollback(cluster)
         await cluster.advance(ROLLBACK_RESEND_SECONDS + 1)
         assert len(sent(cluster, RollBackTask)) == 2
-        cluster.connect("a", features=FEATURES)
+        cluster.connect("a")
         await cluster.advance(1)
         assert len(sent(cluster, RollBackTask)) == 3
     async with cluster.run_controller():
@@ -199,6 +199,10 @@ async def test_rollback_is_repeated_periodically_on_reconnect_and_by_a_new_leade
 async def test_agent_that_cannot_roll_back_ends_unhealthy(cluster, legacy):
     cluster.connect("a", legacy=legacy)
     async with started(cluster):
+        if not legacy:
+            await cluster.deliver("a", a_report(2, uid=UID))
+            await cluster.advance()
+            cluster.connect("a", agent=OLD_AGENT)
         await cluster.deliver("a", success(attempt=-1, uid="", results=()) if legacy else success(uid=UID))
         await reach(cluster, "Failure/NodeUnhealthy", limit=TIMEOUT + 3)
         assert cluster.entry("a").reason.endswith(f"instead of {NEW}; the agent is too old to roll back on request")
@@ -393,22 +397,26 @@ async def test_rollback_job_is_never_rolled_back(cluster):
 
 
 @pytest.mark.parametrize("after_assignment", [False, True])
-async def test_rollback_job_never_reaches_an_old_agent(cluster, after_assignment):
+@pytest.mark.parametrize(
+    ("peer", "expected"),
+    [({"agent": OLD_AGENT}, "Skipped/AgentTooOld"), ({"legacy": True}, "Failure/RollbackUnsupported")],
+)
+async def test_rollback_job_reaches_neither_an_old_agent_nor_edgecore(cluster, after_assignment, peer, expected):
     async with cluster.run_controller():
         if after_assignment:
-            cluster.intercept = lambda write: cluster.connect("a") if isinstance(write, PatchNode) else None
+            cluster.intercept = lambda write: cluster.connect("a", **peer) if isinstance(write, PatchNode) else None
         else:
-            cluster.connect("a")
+            cluster.connect("a", **peer)
         cluster.apply("a", version=OLD, rollback=Rollback())
         await cluster.advance()
-        assert (state(cluster), cluster.started()) == ("Failure/RollbackUnsupported", [])
+        assert (state(cluster), cluster.started()) == (expected, [])
 
 
 async def test_running_rollback_is_not_sent_again_to_an_old_agent(cluster):
     async with started(cluster, version=OLD, rollback=Rollback()):
         await cluster.deliver("a", a_report(2, uid=UID))
         await cluster.advance()
-        cluster.connect("a")
+        cluster.connect("a", agent=OLD_AGENT)
         await cluster.advance()
         assert (state(cluster), cluster.started()) == ("InProgress", ["a#1"])
 

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.nodes.node import CONTROL_PLANE_LABEL, NodeCondition
 from beehive.api.objects.nodeupgradejob import Drain, Rollback, Verification
-from beehive.messages.tasks import FEATURES
 from beehive_cli.job import rollback
 from beehive_cli.job.plan.preview import lines, preview
 from modules.rules.kubeadm import drain_of
@@ -14,7 +13,7 @@ from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.plan import plan
 from modules.taskmanager.cloud.rules.result import OK, Failed
-from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, phases, success, with_spec
+from tests.support.fakes.jobs import AGENT, START, a_job, a_node, a_report, fleet, phases, success, with_spec
 from tests.support.taskmanager.planning import updates_of
 
 OLD, PATCH, MINOR = "v1.33.4", "v1.33.5", "v1.34.3"
@@ -27,7 +26,7 @@ def host(name, version=OLD, *, ready=True, **target):
         TargetInfo(name="kubernetes", runs_kubeadm=True, control_plane=is_server, **common, **target),
         TargetInfo(name="kubelet", under_kubeadm=True, **common),
     )
-    annotations = {INVENTORY: encoded(Inventory(targets=targets, capabilities=FEATURES))}
+    annotations = {INVENTORY: encoded(Inventory(agent_version=AGENT, targets=targets))}
     labels = {CONTROL_PLANE_LABEL: ""} if is_server else {}
     node = a_node(name, version, edge=False, ready=ready, labels=labels, annotations=annotations)
     conditions = (*node.status.conditions, NodeCondition(type=AGENT_CONNECTED, status="True"))
@@ -49,7 +48,7 @@ class Run:
             api_server_version=self.api_server,
             prechecks={"uid-north": [check_access(self.job, self.nodes, lambda: self.drain_access)]},
         )
-        online = fleet(*self.nodes, features=dict.fromkeys(self.nodes, FEATURES))
+        online = fleet(*self.nodes)
         while status := plan({"uid-north": self.job}, self.nodes, online, updates, self.now).statuses.get("uid-north"):
             self.job = replace(self.job, status=status)
         return list(phases(self.job.status).values())

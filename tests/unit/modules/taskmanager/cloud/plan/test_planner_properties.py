@@ -32,7 +32,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.plan import Fleet, Plan, plan
+from modules.taskmanager.cloud.plan import Plan, plan
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import (
     NEW,
@@ -41,6 +41,7 @@ from tests.support.fakes.jobs import (
     a_job,
     a_node,
     a_report,
+    fleet,
     rolled_back,
     success,
     with_spec,
@@ -366,7 +367,7 @@ class Laws(RuleBasedStateMachine):
         for job_state in self.job_states.values():
             if job_state.shows_unanswered_write:
                 job_state.write.stored(job_state.job)
-        online = Fleet(frozenset(self.online), dict(self.lost), self.open_since)
+        online = fleet(*self.online, lost=dict(self.lost), open_since=self.open_since)
         unanswered = {
             uid: tuple(job_state.write.unanswered)
             for uid, job_state in self.job_states.items()

@@ -9,7 +9,7 @@ import pytest
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.api.validation.size import MAX_OBJECT_SIZE, base_size
-from beehive.messages.tasks import FEATURES, TaskReport
+from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size
 from tests.support.admission.reviews import request, review_response
@@ -166,7 +166,7 @@ def test_5000_nodes_fit_through_verification_and_rollback() -> None:
     known = nodes(*(f"edge-{number:04}.{'x' * 20}" for number in range(5000)))
     job = a_job(*known, concurrency=5000, failure_tolerate="1")
     leases = {job.metadata.uid: dict.fromkeys(known, Observation(has_lease=True))}
-    given = {"nodes": known, "online": fleet(*known, features=dict.fromkeys(known, FEATURES)), "observations": leases}
+    given = {"nodes": known, "online": fleet(*known), "observations": leases}
     job = settled(job, **given)
     steps = (
         (dict.fromkeys(known, success(reason="r" * 256)), 1, "InProgress/Verifying"),

@@ -4,9 +4,8 @@ import pytest
 
 from beehive.api.nodes.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.objects.nodeupgradejob import Rollback, Verification
-from beehive.messages.tasks import FEATURES
 from beehive_cli.job.plan.preview import lines, preview
-from tests.support.fakes.jobs import START, a_job, a_node, fleet, phases, success
+from tests.support.fakes.jobs import AGENT, START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.planning import planned, settled
 
 SERVER = {"node-role.kubernetes.io/control-plane": "true"}
@@ -16,7 +15,7 @@ K30, K31, K32 = (f"v1.{minor}.4+k3s1" for minor in (30, 31, 32))
 def cluster(kubernetes=True, **versions):
     """Build Nodes whose default target carries their version. The names of control-plane nodes start with s."""
     target = TargetInfo(name="it", shown_by_node=True, kubernetes=kubernetes)
-    annotations = {INVENTORY: encoded(Inventory(targets=(target,), default_target="it"))}
+    annotations = {INVENTORY: encoded(Inventory(agent_version=AGENT, targets=(target,), default_target="it"))}
     return {
         name: a_node(name, version, annotations=annotations, labels=SERVER if name[0] == "s" else {})
         for name, version in versions.items()
@@ -76,7 +75,7 @@ def test_policy_does_not_apply(spec, kubernetes):
 
 
 def everyone(nodes):
-    return fleet(*nodes, features=dict.fromkeys(nodes, FEATURES))
+    return fleet(*nodes)
 
 
 def test_node_waits_while_the_api_servers_version_is_unknown():
