@@ -51,7 +51,7 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     upgrade_tool: str = "keadm"
     timeout_seconds: int = 300
     rollback: bool = False
-    """Whether the host returns to `version` from its local backup, instead of installing it from the image."""
+    """Whether the host returns to `version` from its local backup, with the data of that backup."""
     target: str = ""
     """The name of the program to upgrade, or empty for the host's default target."""
     origin: Installation | None = None
@@ -70,6 +70,8 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The version that the host must have reached, because a rollout lets no node skip it."""
     stop_lease_wait: float = 0.0
     """If set, the host stops nothing without a `StopLease`, and waits for this many seconds for one."""
+    restores_data: bool = False
+    """With `rollback`, whether a person has asked for the data. A host that has gone back without it then gets it."""
 
     @property
     def from_backup(self) -> bool:

@@ -162,13 +162,13 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """The fields that a ConfigUpdateJob may set, such as `[maxPods, "imageGC*"]`. An entry also covers the fields below
     it, and `*` matches any text. If unset, all of EdgeCore's may be set, and none of another program's."""
     database: str = "/var/lib/kubeedge/edgecore.db"
-    """The program's data: an SQLite database, any other file, or a directory. It is backed up, and only a rollback
-    restores it. Empty if there is none."""
+    """The program's data: an SQLite database, any other file, or a directory. It is backed up. Only an upgrade that
+    fails its verification restores it, and a rollback that is asked to. Empty if there is none."""
     files: tuple[str, ...] = ()
-    """Further files and directories that are backed up, and that a rollback restores. `*` matches within a name."""
+    """Further files and directories that are backed up and restored as `database` is. `*` matches within a name."""
     config_files: tuple[str, ...] = ()
-    """Those entries of `files` that are settings and not data. Like `config`, they return with the old program in a
-    rollback that keeps the data."""
+    """Those entries of `files` that are settings and not data. Like `config`, they return with the old program in every
+    rollback. A preset's own `files` always count as settings."""
     data_dir: str = ""
     """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom`, `imagesDir` and `snapshot`."""
     server_url: str = ""

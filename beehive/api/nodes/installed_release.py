@@ -35,6 +35,10 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     rollback: bool = False
     """Whether the attempt returns the node from the release to `to_version`."""
     to_version: str = ""
+    undone: bool = False
+    """Whether a person has asked for the rollback. Otherwise the rollout's `onFailure` has."""
+    restores_data: bool = False
+    """Whether that person has asked for the backup's data too."""
     from_version: str = ""
     """The version that ran before the attempt."""
     previous: str = ""

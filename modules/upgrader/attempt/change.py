@@ -117,4 +117,4 @@ class Verifier(Protocol):
         """Require that the service works again."""
 
     def repair_command(self) -> str:
-        """Return the command with which an administrator repairs a rollback that could not restore everything."""
+        """Return the command with which an administrator repairs a failed rollback."""

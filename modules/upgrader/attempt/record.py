@@ -50,6 +50,11 @@ class Goal(Struct, frozen=True, kw_only=True):
     details: Any = None
     """What only the kind of that work needs to know. The kind converts it to its own type."""
 
+    @property
+    def is_automatic(self) -> bool:
+        """Whether a rollout has asked for this attempt by itself, without a person."""
+        return self.origin is not None and not self.origin.undone
+
 
 class Plan(Goal, frozen=True, kw_only=True):
     """The plan of an attempt, with everything that another process needs to finish it or roll it back."""

@@ -46,7 +46,7 @@ def runs(version: str) -> Remark:
 
 def _explain_fallback(record: Record, fallback: Fallback) -> str:
     """Explain why the host runs an older backup. The causes may be shortened, but the outcome never is."""
-    outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
+    outcome = f"; restored the last healthy backup, {record.plan.backup}, and kept the data"
     causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
     length_per_cause = (MAX_REASON - len(outcome)) // len(causes) - len("; ")
     return "; ".join(shortened(cause, length_per_cause) for cause in causes) + outcome
@@ -64,9 +64,10 @@ def _explain_failure(record: Record, installed: str, running: str, repair: str) 
     return f"{upgrade_error}{label}{shortened(rollback_error, budget - len(upgrade_error))}{advice}"
 
 
-def rollback_command(backup: str, target: str = "") -> str:
+def rollback_command(backup: str, target: str = "", *, restores_data: bool = False) -> str:
     """Return the command that restores a backup."""
-    return keadm_command("rollback", target) + (f" --historical-version {backup}" if backup else "")
+    version = f" --historical-version {backup}" if backup else ""
+    return keadm_command("rollback", target) + version + (" --restore-data" if restores_data else "")
 
 
 def with_repair_advice(problem: str, installed: str, running: str, command: str) -> str:

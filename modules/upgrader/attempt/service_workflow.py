@@ -35,7 +35,7 @@ from modules.upgrader.attempt.pod_volumes import PodVolumes
 from modules.upgrader.attempt.record import delete_record
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.remarks import ON_PROCESSES
-from modules.upgrader.attempt.result import restart_command, result_of
+from modules.upgrader.attempt.result import result_of
 from modules.upgrader.attempt.state_machine import NextState, next_state, work_in_phase
 from modules.upgrader.attempt.stopping import Stopping
 from modules.upgrader.attempt.transitions import Effect, Result, Work
@@ -207,7 +207,7 @@ class ServiceWorkflow(Part):
         self._volumes.finish()
         self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
-            repair = restart_command(self.host) if self.attempt.is_restored else self.verifier.repair_command()
+            repair = self.verifier.repair_command()
         elif self.record.phase is Phase.ROLLED_BACK:
             hook_failure = self._after_rollback()
             if hook_failure:

@@ -72,8 +72,8 @@ class Effect(enum.Enum):
     SKIP_APPLY = "run only those hooks"
     REVERT = "revert to the replaced version and its data"
     USE_OTHER_SETTINGS = "restore without the later settings"
-    USE_REPLACEMENT_BACKUP = "restore that rollback point, with its data"
-    USE_NEXT_BACKUP = "restore that backup, with its data"
+    USE_REPLACEMENT_BACKUP = "restore that rollback point, without its data"
+    USE_NEXT_BACKUP = "restore that backup, without its data"
 
 
 class Row(Struct, frozen=True):
@@ -113,7 +113,7 @@ _AFTER_RESTORE = (
     Row({Phase.UNDO_RESTORE}, _FAILED, Phase.UNDO_START, Effect.NOTE_RESTORE_ERROR),
     Row({Phase.UNDO_START}, _OK, Phase.UNDO_VERIFY),
     Row({Phase.UNDO_VERIFY}, _OK, Phase.ROLLED_BACK, unless=(Fact.RESTORE_FAILED,)),
-    # The cause then lies outside the version, so an older one would only lose data. The service stays started.
+    # The cause then lies outside the version, so an older one would not help. The service stays started.
     Row(_RESTORED, _ENDED, Phase.ROLLBACK_FAILED, when=(Fact.REPLACED_WAS_HEALTHY,)),
     # A version that only cannot reach the cloud is not replaced by an older one.
     Row(

@@ -124,15 +124,21 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     if layout.runs_kubeadm:  # As `files`, kubeadm and kubectl are backed up and restored with the kubelet.
         companions = kubeadm.companions(Layout(replace(config, target=target))).values()
         programs = (f"/{path.relative_to(layout.root)}" for path in companions if path.is_relative_to(layout.root))
-        target = replace(target, files=tuple(dict.fromkeys((*target.files, *programs))))
+        target = _with_release_files(target, *programs)
     return _of_rancher(target, preset, layout, unit) if is_rancher else target
+
+
+def _with_release_files(target: Target, *paths: str) -> Target:
+    """Add `files` that are no data, so that every rollback restores them."""
+    files = tuple(dict.fromkeys((*target.files, *paths)))
+    return replace(target, files=files, config_files=tuple(dict.fromkeys((*target.config_files, *paths))))
 
 
 def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Unit) -> Target:
     """Complete the target of K3s or RKE2 from the program's own options."""
     options = Options(layout.below(target.config) if target.config else None, unit.argv)
     if target.files == preset.target.files:
-        target = replace(target, files=tuple(dict.fromkeys((*target.files, *_environment_files(target, unit)))))
+        target = _with_release_files(target, *_environment_files(target, unit))
     if not target.data_dir:
         target = replace(target, data_dir=_data_dir(target, layout, unit, options).rstrip("/") or preset.data_dir)
     if target.images == (presets.RKE2_RUNTIME,):

@@ -5,7 +5,7 @@ from pathlib import Path
 from modules.upgrader.config import Config
 from modules.upgrader.earlier.names import DATABASE_COPY_SUFFIX
 from modules.upgrader.host.names import checked_name, checked_version
-from modules.upgrader.presets import preset_of
+from modules.upgrader.presets import PRESETS, preset_of
 
 KEADM = "keadm"
 EXECUTABLE = "/usr/local/bin/edgecore"
@@ -80,7 +80,13 @@ class Layout:
         # `data_patterns` are the target's `files`. `file_patterns` adds the companions, which are backed up in the same
         # way.
         self.data_patterns = config.target.files
-        self.config_patterns = config.target.config_files
+        preset = PRESETS.get(preset_of(config.target))
+        of_preset = (path for path in config.target.files if preset and path in preset.target.files)
+        # Those of the `files` that are settings, as all of a preset's own are.
+        self.config_patterns = tuple(dict.fromkeys((*config.target.config_files, *of_preset)))
+        # What the target names as its data. Only a failed upgrade or a person's request restores that.
+        data_files = (path for path in config.target.files if path not in self.config_patterns)
+        self.data = tuple(filter(None, (config.target.database, *data_files)))
         self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
         # The records of which files each release has brought, and the renames of an upgrade in progress.

@@ -155,10 +155,11 @@ def _parser() -> argparse.ArgumentParser:
     upgrade.add_argument("--force", "--yes", "-y", action="store_true", help="do not ask for confirmation")
     upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
     _add_deprecated_flags(upgrade)
-    rollback = _add_action(actions, "rollback", "restore a version from its backup")
+    rollback = _add_action(actions, "rollback", "restore a version from its backup, and keep the data")
     rollback.set_defaults(command=commands.rollback)
     rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
-    rollback.add_argument("--keep-data", action="store_true", help="leave the target's database and files as they are")
+    rollback.add_argument("--keep-data", action="store_true", help="leave the data as it is, which is the default")
+    rollback.add_argument("--restore-data", action="store_true", help="also replace today's data with the backup's")
     rollback.add_argument(
         "--for-restore", action="store_true", help="leave the service stopped, to restore etcd's data"
     )

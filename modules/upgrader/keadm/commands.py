@@ -19,7 +19,7 @@ from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader.attempt.confirmation import decide
 from modules.upgrader.attempt.deferral import DeferredError, note_deferral
 from modules.upgrader.attempt.inspection import is_healthy, lock_host
-from modules.upgrader.attempt.manual_rollback import replaced_backup
+from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, Record, load_record, save_record
 from modules.upgrader.attempt.remarks import ON_PROCESSES, ON_SETTINGS, all_remarks, for_cloud
@@ -43,9 +43,10 @@ from modules.upgrader.staging import further_images, published, stager
 from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
-from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.unrestored import describe_copy
+from modules.upgrader.versions.way_back import check_way_back, may_have_data
 
 _HOOK_TIMEOUT = 600.0
 
@@ -71,7 +72,9 @@ def upgrade(arguments: argparse.Namespace, config: Config) -> int:
 def rollback(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm rollback edge`."""
     host = Host(config)
-    keeps_data = arguments.keep_data and may_have_data(host)
+    keeps_data = not (arguments.restore_data or arguments.for_restore) and may_have_data(host)
+    if arguments.keep_data and arguments.restore_data:
+        raise RejectedError("--keep-data is the opposite of --restore-data; give only one")
     if arguments.keep_data and arguments.for_restore:
         raise RejectedError("--keep-data verifies the old version, which --for-restore leaves stopped; give only one")
     if arguments.dry_run:
@@ -90,7 +93,7 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             write_report(host.files, host.layout, report("Rollback", installed, installed))
             return _post_run(arguments)
         try:
-            backup_version = arguments.historical_version or planning.last_backup(host, installed)
+            backup_version = _backup_version(host, arguments, installed)
             plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(backup_version))
             plan = replace(plan, keeps_data=keeps_data)
             if arguments.for_restore:
@@ -102,6 +105,8 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
                 print(f"Warning: {RemarkCode.START_UNCHECKED.of(unanswered)}.", file=sys.stderr)
             backup_to_restore = load_backup(host.layout, plan.backup, whole=False)
             preview = preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
+            if not arguments.for_restore:
+                check_way_back(host, backup_to_restore, keeps_data=keeps_data, is_automatic=False)
             for warning in preview.of_services:
                 print(f"Warning: {warning}.", file=sys.stderr)
         except BeehiveError as error:
@@ -112,10 +117,17 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
         return _finish(host, arguments, run_in_unit(host, plan, lock), plan)
 
 
+def _backup_version(host: Host, arguments: argparse.Namespace, installed: str) -> str:
+    """Return the version to go back to. `--restore-data` completes a rollback that has kept the data."""
+    if arguments.historical_version:
+        return str(arguments.historical_version)
+    if arguments.restore_data and planning.has_kept_data(host, installed):
+        return installed
+    return planning.last_backup(host, installed)
+
+
 def _rollback_dry_run(host: Host, arguments: argparse.Namespace, *, keeps_data: bool) -> int:
-    backup_version = arguments.historical_version
-    if not backup_version:
-        backup_version = planning.last_backup(host, host.installed_or_none() or "unknown")
+    backup_version = _backup_version(host, arguments, host.installed_or_none() or "unknown")
     if arguments.for_restore:
         raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
     datastore.require_readable(host, checked_version(backup_version))
@@ -291,6 +303,9 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
         print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
     if record:
         _print_notes(host, record)
+    if record and plan.keeps_data and is_reverted(record.plan) and record.section(VersionSection).restored:
+        command = rollback_command(plan.backup, host.layout.target, restores_data=True)
+        print(f"If {plan.backup} cannot read today's data, go back with the backup's data: {command}", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code
 
 
@@ -300,13 +315,11 @@ def _rollback_details(host: Host, plan: Plan, record: Record | None) -> str:
     replacements = (RemarkCode.REWOUND, RemarkCode.EDITS_REPLACED, RemarkCode.FOUND_REPLACED)
     if record and plan.keeps_data and record.remarks_with(*replacements):
         details = " Its databases were kept, but the notes name changed files that were not."
-    if record and record.kept:
+    if record and record.kept and not record.remarks_with(RemarkCode.NO_BACKUP):
         details += f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
     if record and (since := record.section(VersionSection).data_since):
-        details += (
-            f" The restored data are {describe_copy(since)}."
-            f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
-        )
+        command = rollback_command(plan.backup, host.layout.target, restores_data=True)
+        details += f" The restored data are {describe_copy(since)}. To restore the backup's data, run: {command}"
     if plan.operation is Operation.ROLLBACK_FOR_RESTORE:
         details += " It is stopped; restore its datastore before you start it."
     return details

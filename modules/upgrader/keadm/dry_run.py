@@ -24,6 +24,7 @@ from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
 from modules.upgrader.versions.restore_plan import Occasion, Preview, preview_rollback
 from modules.upgrader.versions.unrestored import describe_copy
+from modules.upgrader.versions.way_back import check_way_back
 
 _MB = 1_000_000
 _MAX_LISTED = 20
@@ -108,7 +109,7 @@ def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {differences}")
     installed = host.installed_or_none()
     before = [
-        *_warnings(*preview.warnings),
+        *_warnings(*check_way_back(host, saved, keeps_data=keeps_data, is_automatic=False), *preview.warnings),
         *_describe_interrupted(host),
         *_describe_hooks(host, BEFORE_STOP, to),
         stop,

@@ -10,10 +10,11 @@ from beehive.api.values.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
-from modules.upgrader.attempt.manual_rollback import replaced_backup
+from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.related_units import RelatedUnits
-from modules.upgrader.attempt.result import rollback_command
+from modules.upgrader.attempt.result import restart_command, rollback_command
 from modules.upgrader.attempt.verify import verify_change, verify_previous
 from modules.upgrader.host.application import records, remarks
 from modules.upgrader.host.application.trees import places_of, trees_of
@@ -25,19 +26,20 @@ from modules.upgrader.host.files import is_full
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.probes import CONNECTED
 from modules.upgrader.host.kubernetes import edgecore_start
+from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.program.recorded import record_version
-from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import check_left_out, load_extracted
+from modules.upgrader.versions import way_back
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.prune import list_versions
 from modules.upgrader.versions.report_file import write_expected_report
 from modules.upgrader.versions.restore import Restore, backup_to_restore, occasion_of
-from modules.upgrader.versions.restore_plan import Occasion, cannot_keep_data, preview_rollback, space_lacking
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import prune_snapshots, take_snapshot
 from modules.upgrader.versions.unrestored import prune_unrestored
@@ -52,7 +54,7 @@ class Backups(Part):
     the service runs, `_catch_up` copies what has changed since, and `_complete_backup` copies the rest after the stop.
 
     A *requested rollback* is one that an operator has asked for. It backs up the version that it replaces, so that it
-    can return to that. It may go on without this backup, unless it keeps the data.
+    can return to that. `way_back.py` says when it may go on without that backup.
     """
 
     def __init__(self, attempt: Attempt) -> None:
@@ -117,6 +119,10 @@ class Backups(Part):
         """Require that the backup of a requested rollback can be restored, and return it."""
         backup = load_backup(self.layout, self.plan.backup)
         preview_rollback(self.host, backup, occasion_of(self.record))
+        if self.plan.operation is not Operation.ROLLBACK_FOR_RESTORE:
+            way_back.check_way_back(
+                self.host, backup, keeps_data=self.plan.keeps_data, is_automatic=self.plan.is_automatic
+            )
         if self.plan.operation.is_rollback_job and self.plan.origin is None:  # A rollout's rollback is automatic.
             self.remark(RemarkCode.START_UNCHECKED, edgecore_start.check_rollback(self.host, self.plan.backup))
         with contextlib.suppress(OSError):  # What earlier rollbacks have kept must not block the program's copy.
@@ -126,35 +132,26 @@ class Backups(Part):
 
     def prepare_rollback(self) -> None:
         """Begin the backup of the version that a requested rollback replaces."""
-        if self.plan.keeps_data:
-            self._writer = self._begin_way_back()
-        elif same(self.host.installed_or_none(), self.plan.from_version):
+        if same(self.host.installed_or_none(), self.plan.from_version):
             with contextlib.suppress(BeehiveError, OSError):  # It is tried again after the stop.
                 self._writer = self._begin_replaced()
         else:  # The installed binary is broken and cannot be a fallback.
             self.record = replace(self.record, kept=False)
 
-    def _begin(self, backup: Backup) -> BackupWriter:
+    def _begin(self, backup: Backup, layout: Layout | None = None) -> BackupWriter:
         host = self.host
         unit = host.services.unit(host.service)
         source = host.replaced_executable(host.status())
-        return BackupWriter.begin(self.files, self.layout, backup, unit, source)
+        return BackupWriter.begin(self.files, layout or self.layout, backup, unit, source)
 
-    def _begin_replaced(self) -> BackupWriter | None:
+    def _begin_replaced(self, *, with_data: bool = True) -> BackupWriter | None:
         """Begin the backup of the version being replaced, or return None if the disk has no room to spare for it."""
-        if space_lacking(self.host, read_manifest(self.layout.backup(self.plan.backup))):
-            return None
-        return self._begin(Backup(self.plan.from_version, (), replaced=True))
-
-    def _begin_way_back(self) -> BackupWriter:
-        """Begin the backup of the version being replaced, or raise RejectedError. Keeping the data requires it."""
-        try:
-            writer = self._begin_replaced()
-        except (BeehiveError, OSError) as error:
-            raise cannot_keep_data(describe_error(error)) from error
-        if writer is None:
-            raise cannot_keep_data("the disk is too full")
-        return writer
+        restored = read_manifest(self.layout.backup(self.plan.backup))
+        backup = Backup(self.plan.from_version, (), replaced=True, attempt=self.attempt.key, lacks_data=not with_data)
+        if with_data:
+            return None if way_back.space_lacking(self.host, restored) else self._begin(backup)
+        layout = way_back.layout_without_data(self.host, restored)
+        return self._begin(backup, layout) if layout else None
 
     def _backup_of_job(self) -> BackupWriter | None:
         """Return the backup that this attempt has already made, if it is intact."""
@@ -181,8 +178,7 @@ class Backups(Part):
                 writer.update(roles, stopped=False)
                 self._writer = writer
             except (BeehiveError, OSError):
-                is_backup_optional = self.plan.is_rollback and not self.plan.keeps_data
-                if not is_backup_optional:
+                if not self.plan.is_rollback:  # A rollback tries again after the stop.
                     raise
 
     def _take_snapshot(self) -> None:
@@ -225,34 +221,46 @@ class Backups(Part):
             self.attempt.save()
 
     def _back_up_replaced(self) -> None:
-        """Complete the backup of the version that a requested rollback replaces.
+        """Complete the backup of the version that a requested rollback replaces, or cancel the rollback.
 
-        If that version is damaged or the disk is full, the rollback goes on without this backup, unless it keeps the
-        data. Any other failure cancels the rollback.
+        If that version is damaged or the disk is full, the rollback may go on without it, as `way_back.py` describes.
         """
+        plan = self.plan
+        problem = self._complete_replaced(with_data=True)
+        if problem is None:
+            return
+        is_for_room = problem == way_back.DISK_FULL
+        if plan.keeps_data:
+            if self.record.was_healthy and (plan.is_automatic or not is_for_room):
+                raise way_back.cannot_keep_data(problem)
+            if self._complete_replaced(with_data=False) is None:
+                self.remark(RemarkCode.NO_BACKUP, [f"the data: {problem}"])
+                return
+        elif is_for_room and way_back.may_have_data(self.host) and plan.operation is not Operation.ROLLBACK_FOR_RESTORE:
+            raise way_back.cannot_restore_data(problem)
+        self.remark(RemarkCode.NO_BACKUP, [f"{plan.from_version}: {problem}"])
+        self.record = replace(self.record, kept=False)
+
+    def _complete_replaced(self, *, with_data: bool) -> str | None:
+        """Publish the backup of the replaced version. Return the problem if that is damaged or the disk is full."""
         writer = self._writer
         self._writer = None
-        problem = "the disk is full"
+        problem = way_back.DISK_FULL
         try:
-            if writer is None:
-                writer = self._begin_replaced()
-            if writer:
+            if writer := writer or self._begin_replaced(with_data=with_data):
                 writer.update(_ALL_BUT_PROGRAM | {covered.DIRECTORY}, stopped=True)
                 writer.backup = replace(writer.backup, healthy=self.record.was_healthy)
                 writer.publish(replaced_backup(self.layout, self.plan))
                 self.record = replace(self.record, kept=True)
                 self._writer = writer
-                return
+                return None
         except RejectedError as error:
             problem = error.reason
         except OSError as error:
             if not is_full(error):
                 raise
         self._drop_draft()
-        if self.plan.keeps_data:
-            raise cannot_keep_data(problem)
-        self.remark(RemarkCode.NO_BACKUP, [f"{self.plan.from_version}: {problem}"])
-        self.record = replace(self.record, kept=False)
+        return problem
 
     def _close_writer(self) -> None:
         """Free the memory of the backup's entries, except for what makes a restore quicker."""
@@ -365,6 +373,16 @@ class VersionVerifier(Part):
             note_health(self.files, self.layout, current, healthy=True)
 
     def repair_command(self) -> str:
-        if occasion_of(self.record) is Occasion.REQUEST_KEEPING_DATA:
-            return f"{rollback_command(self.plan.backup, self.layout.target)} --keep-data"
-        return repair_command(self.host, self.plan.backup)
+        """Name the backup's data only where that is the data to return to, or where today's has been tried."""
+        plan = self.plan
+        target = self.layout.target
+        tried = self.record.section(VersionSection).restored
+        if not self.attempt.is_restored:
+            keeps_data = plan.keeps_data and not is_reverted(plan)
+            return repair_command(self.host, plan.backup, restores_data=not keeps_data)
+        if plan.keeps_data:
+            return rollback_command(plan.to_version, target, restores_data=way_back.may_have_data(self.host))
+        older = read_manifest(self.layout.backups / tried[1]) if len(tried) > 1 else None
+        if older and way_back.may_have_data(self.host):
+            return rollback_command(older.version, target, restores_data=True)
+        return restart_command(self.host)

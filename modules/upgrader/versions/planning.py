@@ -13,8 +13,9 @@ from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
-from modules.upgrader.attempt.manual_rollback import begin_revert
+from modules.upgrader.attempt.manual_rollback import begin_revert, is_reverted
 from modules.upgrader.attempt.operation import Operation
+from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import AttemptRequest, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
@@ -32,6 +33,7 @@ from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.versions.provenance import is_revised
 from modules.upgrader.versions.restore import fall_back, first_backup
 from modules.upgrader.versions.section import VersionSection
+from modules.upgrader.versions.way_back import may_have_data
 
 _LOST = "keadm's record of the attempt was lost, so the new version is unverified"
 
@@ -74,7 +76,8 @@ def record_for(host: Host, request: AttemptRequest) -> Record:
     backup_version = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, backup_version, job=request.job, attempt=request.attempt)
-    plan = replace(plan, keeps_data=request.keeps_data)
+    # An `undo` without a record has no backup that is known to be from just before the new version.
+    plan = replace(plan, keeps_data=request.keeps_data if request.from_backup else may_have_data(host))
     operation = Operation.ROLLBACK_JOB if request.from_backup else Operation.ROLLBACK
     return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
 
@@ -213,12 +216,12 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
     )
 
 
-def repair_command(host: Host, backup: str) -> str:
+def repair_command(host: Host, backup: str, *, restores_data: bool) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
     intact_versions = [intact.version for intact in _backups(host)]
     target = host.layout.target
     if backup in intact_versions:
-        return rollback_command(backup, target)
+        return rollback_command(backup, target, restores_data=restores_data and may_have_data(host))
     if intact_versions:
         return rollback_command(_preferred_backup(host, intact_versions), target)
     return f"{keadm_command('upgrade', target)} --toVersion {backup}"
@@ -250,6 +253,22 @@ def last_backup(host: Host, installed: str) -> str:
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
     return _preferred_backup(host, others)
+
+
+def has_kept_data(host: Host, version: str) -> bool:
+    """Return whether the host has last gone back to this version without the data of its backup."""
+    for record in reversed(all_records(host.layout).values()):
+        plan = record.plan
+        # An attempt to restore that data afterwards may have failed, and then changes nothing about the answer.
+        is_futile = plan.is_rollback and same(plan.from_version, plan.to_version) and not _has_gone_back(record)
+        if plan.changes_program and not (is_futile or record.ended_unchanged):
+            has_kept = record.fallback is not None or (plan.keeps_data and not is_reverted(plan))
+            return has_kept and bool(record.section(VersionSection).restored) and same(plan.backup, version)
+    return False
+
+
+def _has_gone_back(record: Record) -> bool:
+    return record.phase is Phase.ROLLED_BACK and not (is_reverted(record.plan) or record.ended_unchanged)
 
 
 def has_other_revision(host: Host, version: str) -> bool:

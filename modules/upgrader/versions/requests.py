@@ -25,8 +25,8 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import stager
 from modules.upgrader.versions.planning import is_complete, last_backup, lost_from
-from modules.upgrader.versions.restore_plan import may_have_data
 from modules.upgrader.versions.section import VersionSection
+from modules.upgrader.versions.way_back import may_have_data
 
 
 def needs_image(host: Host, spec: TaskSpec) -> bool:
@@ -35,9 +35,9 @@ def needs_image(host: Host, spec: TaskSpec) -> bool:
     return (provider is None or provider.image) and stager.uses_image(host, spec.image)
 
 
-async def upgrade(changes_revision: Callable[[Step], bool], step: Step) -> Outcome:
-    """Run the step `Upgrade`. `changes_revision` says whether there is work on a host that runs the version."""
-    return await KeadmRunner(step, _resume, _has_not_begun, _notes).upgrade(partial(_request_upgrade, changes_revision))
+async def upgrade(has_work: Callable[[Step], bool], step: Step) -> Outcome:
+    """Run the step `Upgrade`. `has_work` says whether there is work on a host that runs the version."""
+    return await KeadmRunner(step, _resume, _has_not_begun, _notes).upgrade(partial(_request_upgrade, has_work))
 
 
 async def roll_back(step: Step) -> Outcome:
@@ -45,14 +45,14 @@ async def roll_back(step: Step) -> Outcome:
     return await KeadmRunner(step, _resume, _has_not_begun, _notes).roll_back(_request_rollback, _request_revert)
 
 
-def _request_upgrade(changes_revision: Callable[[Step], bool], keadm: KeadmRunner) -> AttemptResult | None:
+def _request_upgrade(has_work: Callable[[Step], bool], keadm: KeadmRunner) -> AttemptResult | None:
     """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
     has_resumed = _resume(keadm, undo=False)
     if has_resumed:
         return None
     current = keadm.host.current_or_none()
     is_at_version = keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout)
-    if is_at_version and not changes_revision(keadm.step):
+    if is_at_version and not has_work(keadm.step):
         return AttemptResult(step="Upgrade", ok=True, to_version=current.version)
     try:
         from_version, digest = _origin_and_digest(keadm, current.version)

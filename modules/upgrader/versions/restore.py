@@ -30,6 +30,7 @@ from modules.upgrader.host.backups.units import enable_as, misplaced_unit
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.aside import Aside, next_directory
+from modules.upgrader.host.pathset.differences import Differences
 from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import escaped, shown, unescaped
 from modules.upgrader.host.pathset.restore import Restorer
@@ -62,10 +63,34 @@ class Restore(Part):
         self._known = known
         self._path = backup_to_restore(self.layout, self.record)
         self._occasion = occasion_of(self.record)
+        if self._occasion is Occasion.FAILURE and not self._is_own(read_manifest(self._path)):
+            self._occasion = Occasion.FALLBACK
         self._changed_roles: set[str] = set()
         """The roles in which this restore has had a path to write or remove."""
         self._is_incomplete = False
         """Whether it has had to leave out a place."""
+
+    def _is_own(self, backup: Backup | None) -> bool:
+        """Return whether this attempt has made the backup, with the data. No other may rewind the data unasked."""
+        if backup is None or backup.lacks_data:
+            return False
+        # A manual upgrade begins with its backup, and leaves no key in it.
+        is_unmarked = not backup.attempt and (self.record.kept if self.plan.is_rollback else not self.plan.job)
+        return bool(is_unmarked) or backup.attempt == self.attempt.key or backup.paths is None
+
+    def _rewind_for_fallback(self, first: Plan) -> None:
+        """Give a fallback the data that the first restore has left, since the versions tried so far may have harmed
+        it."""
+        path = first_backup(self.layout, first)
+        is_requested = first.is_rollback and not is_reverted(first)
+        if self.record.section(VersionSection).saved == RUNNING or not (
+            is_requested or self._is_own(read_manifest(path))
+        ):
+            return
+        with contextlib.suppress(RejectedError):  # Without that backup, the data stays as it is.
+            backup = load_backup(self.layout, first.backup, path, whole=False)
+            planner = RestorePlanner(self.host, path, backup, Occasion.FAILURE, Path("/proc/self"), self._outgoing)
+            self._apply(planner.data_differences())
 
     @functools.cached_property
     def _backup(self) -> Backup:
@@ -98,6 +123,8 @@ class Restore(Part):
         if self.layout.link or not with_program:
             roles -= {covered.PROGRAM}
         try:
+            if self.record.fallback:
+                self._rewind_for_fallback(self.record.fallback.first)
             self._restore(roles, self._newer_data())
         except OSError:
             with contextlib.suppress(BeehiveError):  # The unit's files may have been restored all the same.
@@ -133,8 +160,7 @@ class Restore(Part):
 
     def _rewound(self) -> list[Remark]:
         """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""
-        keeps_data = self._occasion is Occasion.REQUEST_KEEPING_DATA
-        return self.record.remarks_with(RemarkCode.REWOUND) if keeps_data else []
+        return self.record.remarks_with(RemarkCode.REWOUND) if self._occasion.keeps_data else []
 
     def _complete_unit(self, unit: Unit) -> None:
         """Reload systemd if the unit's files were restored, and restore whether the service starts at boot.
@@ -165,7 +191,7 @@ class Restore(Part):
         # The backup was never updated after the stop, so no other version has run on the present data.
         is_data_intact = self.record.section(VersionSection).saved == RUNNING
         # Only the backup of a failed upgrade is marked. That of a requested rollback or a fallback has older data.
-        if self.plan.is_rollback or self.record.fallback or is_data_intact:
+        if self.plan.is_rollback or self._occasion.keeps_data or is_data_intact:
             return
         if not (self._path / UNRESTORED).exists():
             with contextlib.suppress(OSError):
@@ -312,7 +338,7 @@ class Restore(Part):
         Such data is a database copy beside this attempt's own record. For a requested rollback, it can
         also be what an earlier rollback has failed to restore.
         """
-        if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):
+        if is_reverted(self.plan) or self._occasion.keeps_data:
             return None
         data = copy_beside(self.layout, self.attempt.key, self.record, self._backup)
         if data:
@@ -330,17 +356,20 @@ class Restore(Part):
 
     def _restore(self, roles: Set[str], newer: Data | None = None) -> None:
         for differences in self._planner.differences(roles, newer, self._known):
-            self._changed_roles |= set(differences.paths().values())
-            self._is_incomplete |= bool(differences.skipped or differences.refused)
             if self._planner.rewound and not self._rewound():
                 self.record = self.record.with_remarks(self._planner.rewound)
                 self.attempt.save_if_possible()
-            aside = self._aside()
-            try:
-                Restorer(self.files, differences, aside, self.attempt.write_making_space).run()
-            finally:
-                if aside.is_incomplete:
-                    self.record = self.record.with_section(VersionSection, aside_incomplete=True)
+            self._apply(differences)
+
+    def _apply(self, differences: Differences) -> None:
+        self._changed_roles |= set(differences.paths().values())
+        self._is_incomplete |= bool(differences.skipped or differences.refused)
+        aside = self._aside()
+        try:
+            Restorer(self.files, differences, aside, self.attempt.write_making_space).run()
+        finally:
+            if aside.is_incomplete:
+                self.record = self.record.with_section(VersionSection, aside_incomplete=True)
 
 
 def occasion_of(record: Record) -> Occasion:
@@ -396,12 +425,12 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
 
     The backups that were seen healthy are tried from the newest to the oldest. If none of them comes up, the cause is
     probably not the version. The first backup is then restored again, so that the host is not left with an older
-    version and older data.
+    version. None of the others brings back its data.
 
     `problem` says why the present backup has failed. The record keeps the first plan and the first problem through all
     fallbacks.
     """
-    if record.plan.keeps_data:  # An older backup would bring back its data.
+    if record.plan.keeps_data:  # It returns to the version that it has replaced instead.
         return None
     if record.plan.packages:  # The program of an older backup would not be the one in the package database.
         return None

@@ -9,7 +9,6 @@ still *names* it. A place is *refused* if it cannot be restored, as when its vol
 import enum
 import fnmatch
 import functools
-import math
 from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 
@@ -19,13 +18,12 @@ from msgspec.structs import replace
 from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError
-from modules.clients.linux.resources import disk_free
 from modules.upgrader import presets
 from modules.upgrader.earlier.backups import listing_of, with_logs
 from modules.upgrader.host import discovery
 from modules.upgrader.host.application.rollback import Edits
 from modules.upgrader.host.application.trees import places_of
-from modules.upgrader.host.backups import covered, restorable
+from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.named_paths import NamedPaths
 from modules.upgrader.host.backups.units import misplaced_unit
@@ -53,11 +51,11 @@ class Occasion(enum.Enum):
     FAILURE = enum.auto()
     """The attempt has failed, and returns to the backup that it has just made."""
     FALLBACK = enum.auto()
-    """That was of no use, so it tries an older backup."""
+    """That is of no use or is gone, so it takes another backup. `database` and `files` stay as they are."""
     REQUEST = enum.auto()
-    """An operator has asked for it, possibly months after the upgrade."""
+    """An operator has asked for it with its data, possibly months after the upgrade."""
     REQUEST_KEEPING_DATA = enum.auto()
-    """The same, but `database` and `files` stay as they are."""
+    """An operator or a rollout has asked for it. `database` and `files` stay as they are."""
 
     @classmethod
     def of_request(cls, *, keeps_data: bool) -> "Occasion":
@@ -66,6 +64,10 @@ class Occasion(enum.Enum):
     @property
     def is_requested(self) -> bool:
         return self in (Occasion.REQUEST, Occasion.REQUEST_KEEPING_DATA)
+
+    @property
+    def keeps_data(self) -> bool:
+        return self in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA)
 
 
 class RestorePlanner:
@@ -80,14 +82,15 @@ class RestorePlanner:
         self._backup = backup
         self._occasion = occasion
         self._process = process
-        self._outgoing = outgoing._replace(keeps_data=occasion is Occasion.REQUEST_KEEPING_DATA)
+        self._outgoing = outgoing._replace(keeps_data=occasion.keeps_data)
         self.listing = self._listing()
         self._named = self._named_paths(directory, self.listing)
         self.refusals: dict[str, RejectedError] = {}
         """For each place that cannot be restored, the cause and the remedy. `differences` adds to them."""
         self._new_volumes: list[str] = []
         self.rewound: Remark | None = None
-        """The remark on the changed settings that return although the data is kept. They may hold data too."""
+        """The remark on the changed settings that return although the data is kept. Those of a service that no preset
+        describes may hold data too."""
 
     def disk(self) -> Disk:
         """Return the disk with its present mounts."""
@@ -143,6 +146,13 @@ class RestorePlanner:
         if self._host.layout.directory and covered.RELEASE_LIST in roles:
             yield self._compare(self._directory, self.listing, self._named, {covered.RELEASE_LIST}, known)
 
+    def data_differences(self) -> Differences:
+        """Return what has to change in `database` and in those `files` that are no settings."""
+        disk = self.disk()
+        data = (covered.DATABASE, covered.FILES)
+        wanted = Wanted(set(data), lambda path, _: self._named.setting_of(path) in data, self._may_stay)
+        return Differences(disk, self._directory, with_logs(disk, self.listing), wanted, {})
+
     @functools.cached_property
     def trees(self) -> TreePlans:
         """The plans for the places in which the user's files may lie among those of a release."""
@@ -164,7 +174,7 @@ class RestorePlanner:
             setting = named.setting_of(path)
             if setting in in_trees and role != covered.RELEASE_LIST and not self.trees.restores(path):
                 return False
-            if self._occasion is Occasion.REQUEST_KEEPING_DATA:
+            if self._occasion.keeps_data:
                 may_be_data = role != covered.PROGRAM and (setting == covered.CONFIG or is_within(path, overwritten))
                 if may_be_data and is_database(disk.at(database_of(path) or path)):
                     return False
@@ -177,7 +187,7 @@ class RestorePlanner:
         differences.expendable = self.trees.expendable()
         self.refusals |= differences.refused
         self._new_volumes += differences.new_volumes
-        if self._outgoing.keeps_data and not self.rewound:
+        if self._outgoing.keeps_data and self._host.layout.is_own and not self.rewound:
             self._note_rewound(differences)
         return differences
 
@@ -228,7 +238,7 @@ class RestorePlanner:
         patterns = {pattern for scope in self.listing.scopes for pattern in scope.patterns}
         unsaved = []
         for setting, named in covered.chosen_paths(self._host.config.target):
-            is_kept = self._occasion is Occasion.REQUEST_KEEPING_DATA and setting not in _OF_RELEASE
+            is_kept = self._occasion.keeps_data and setting not in _OF_RELEASE
             if is_kept or named in patterns or named in saved or str(Path(named)) in self._host.layout.linked_settings:
                 continue
             paths = disk.matches(named) if setting == covered.FILES else [named]
@@ -291,9 +301,7 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     for plan in planner.trees.plans:
         if outgoing.edits is Edits.KEEP and (problem := plan.refusal()):
             raise RejectedError(problem)
-    keeps_data = occasion is Occasion.REQUEST_KEEPING_DATA
-    if keeps_data:
-        _check_way_back(host, backup)
+    keeps_data = occasion.keeps_data
     newer = None if keeps_data else unrestored_data(host.layout, backup)
     changes: dict[str, str] = {}
     for differences in planner.differences(planner.roles() - {covered.PROGRAM}, newer, {}):
@@ -320,43 +328,6 @@ def outgoing_on_request(installed: str, version: str, *, is_healthy: bool) -> Ou
     if same(installed, version):
         return Outgoing(installed, Edits.UNDO)
     return Outgoing(installed, Edits.KEEP if is_healthy else Edits.UNDO_IN_CODE)
-
-
-def _check_way_back(host: Host, backup: Backup) -> None:
-    """Require that the installed version and its data can be saved, since the old version may damage that data."""
-    if not host.installed_or_none():
-        raise cannot_keep_data(f"{host.layout.executable} reports no version")
-    try:
-        restorable.check_paths(host)
-    except RejectedError as error:
-        raise cannot_keep_data(error.reason) from error
-    if lacking := space_lacking(host, backup):
-        raise cannot_keep_data(f"{host.layout.backups} needs {math.ceil(lacking / 1_000_000)} MB more free space")
-
-
-def cannot_keep_data(cause: str) -> RejectedError:
-    """Return the error for a rollback that keeps the data, and that would have no way back."""
-    return RejectedError(f"Keeping the data needs a backup of the installed version, but {cause}")
-
-
-def space_lacking(host: Host, restored: Backup | None) -> int:
-    """Return how many bytes are lacking to back up the installed version, and still restore and run another.
-
-    `restored` is the backup that will be restored. The larger of the two versions must fit, besides the reserve.
-    """
-    installed_size = covered.size_of_installed(host.layout, preflight.viewer(host))
-    size = max(installed_size, restored.paths.size if restored and restored.paths else 0)
-    return max(0, size + host.config.limits.reserve_bytes - disk_free(host.layout.backups))
-
-
-def may_have_data(host: Host) -> bool:
-    """Return False if the target is Beehive's agent and names no data, so that every rollback keeps the data.
-
-    Its record then has the frozen form of a plain rollback, which the agent of any release can read.
-    """
-    is_agent = presets.preset_of(host.config.target) == presets.BEEHIVE
-    names_data = bool(host.layout.database or host.config.target.files)
-    return names_data or not is_agent
 
 
 def describe_refusals(refusals: Mapping[str, RejectedError]) -> str:

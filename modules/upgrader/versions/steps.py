@@ -39,7 +39,8 @@ from modules.upgrader.versions import datastore, planning, requests
 from modules.upgrader.versions.provenance import is_revised
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
-from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
+from modules.upgrader.versions.way_back import check_way_back, may_have_data
 
 
 class Installer(Struct, frozen=True, kw_only=True):
@@ -85,7 +86,7 @@ def version_kind(installer: Installer, workflow: Callable[[Attempt, Restorer], W
             PREFETCH: partial(_prefetch, installer),
             CHECK: partial(_check, installer),
             BACK_UP: _back_up,
-            UPGRADE: partial(requests.upgrade, partial(_changes_revision, installer)),
+            UPGRADE: partial(requests.upgrade, partial(_has_work_at_version, installer)),
             ROLL_BACK: requests.roll_back,
         },
         workflow=workflow,
@@ -171,13 +172,27 @@ async def _already_begun(step: Step) -> Outcome | None:
 
 
 async def _check_build(installer: Installer, step: Step) -> tuple[str, CheckFailure | None]:
-    """Like `_check_version`, but a host at the version goes on if the task changes the revision of its packages."""
+    """Like `_check_version`, but a host at the version goes on if the task changes its packages' revision or its
+    data."""
     current, failure = await anyio.to_thread.run_sync(_check_version, step)
-    if failure is None or failure.code != ReasonCode.ALREADY_AT_VERSION or not _may_change_revision(step):
+    if failure is None or failure.code != ReasonCode.ALREADY_AT_VERSION:
+        return current, failure
+    if await anyio.to_thread.run_sync(_restores_kept_data, step):
+        return current, None
+    if not _may_change_revision(step):
         return current, failure
     if not step.task.spec.from_backup and (unstaged := await _stage(step, step.version)):
         return current, unstaged
     return current, None if await anyio.to_thread.run_sync(_changes_revision, installer, step) else failure
+
+
+def _restores_kept_data(step: Step) -> bool:
+    """Return whether a person asks for the backup's data after a rollback that has kept today's."""
+    return step.task.spec.restores_data and planning.has_kept_data(step.host, step.version)
+
+
+def _has_work_at_version(installer: Installer, step: Step) -> bool:
+    return _restores_kept_data(step) or _changes_revision(installer, step)
 
 
 def _may_change_revision(step: Step) -> bool:
@@ -241,7 +256,10 @@ def _check_backup(step: Step) -> list[str]:
     backup = load_backup(step.host.layout, step.version)
     if step.task.spec.origin is None:  # A rollout's rollback is automatic.
         edgecore_start.check_rollback(step.host, step.version)
-    return preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data)).warnings
+    preview = preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data))
+    origin = step.task.spec.origin
+    is_automatic = origin is not None and not origin.undone
+    return [*check_way_back(step.host, backup, keeps_data=keeps_data, is_automatic=is_automatic), *preview.warnings]
 
 
 def _check_paths(step: Step) -> list[Remark]:

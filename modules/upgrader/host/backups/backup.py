@@ -66,13 +66,16 @@ class Backup(Struct, frozen=True):
     healthy: bool | None = None
     """Whether this program was seen healthy with these files. None if that was not recorded."""
     attempt: str = ""
-    """The key of the job's attempt for which it was made. It remains if all other state of that attempt is lost."""
+    """The key of the job's attempt or of the rollback that made it. It remains if all other state of that attempt is
+    lost."""
     paths: Listing | None = None
     """Everything that was saved. If it is None, `earlier/backups.py` derives it from `files` and `further`."""
     boot: str = ""
     """The ID of the boot in which it was made."""
     builds: dict[str, str] = {}
     """The `installed_builds` of the target's packages. They tell two revisions of one version apart."""
+    lacks_data: bool = False
+    """Whether the target's data was left out, because a rollback had no room for it or could not read it."""
 
     @property
     def is_rollback_point(self) -> bool:

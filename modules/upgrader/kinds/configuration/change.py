@@ -215,6 +215,8 @@ class ConfigChange(Part, Fallbacks):
         return replace(self.record.with_section(ConfigSection, restored=(_WHOLE,)), rollback_error="")
 
     def repair_command(self) -> str:
+        if self.attempt.is_restored:
+            return restart_command(self.host)
         before = self.layout.config_copy(self.attempt.key, BEFORE)
         path = shlex.quote(str(self._path))
         restart = restart_command(self.host)
