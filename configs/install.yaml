@@ -5329,8 +5329,8 @@ spec:
               onFailure:
                 description: What happens when a stage fails. Halt starts no further
                   node. RollBack also returns the nodes that this rollout upgraded
-                  to their local backups, last first. RollBackKeepingData does so
-                  without restoring their data. Default Halt.
+                  to their local backups, last first. They keep their data. RollBackKeepingData
+                  is the same. Default Halt.
                 type: string
                 default: Halt
                 enum:
@@ -5558,6 +5558,11 @@ spec:
                   rollBackKeepingData:
                     description: Whether the nodes are returned without the backups'
                       data. rollBack is then false.
+                    type: boolean
+                    default: false
+                  restoreData:
+                    description: With rollBack, whether an undo has asked for the
+                      backups' data. Otherwise the nodes keep theirs.
                     type: boolean
                     default: false
                 required:
@@ -6675,9 +6680,8 @@ spec:
                 type: boolean
               rollback:
                 description: If set, each host returns to spec.version from its local
-                  backup, including the backup's data, and downloads nothing. It implies
-                  allowDowngrade and allowNotReady. `beehive job rollback` creates
-                  such a job.
+                  backup, and downloads nothing. It keeps today's data unless restoreData
+                  is set. It implies allowDowngrade and allowNotReady.
                 type: object
                 properties:
                   job:
@@ -6695,6 +6699,13 @@ spec:
                       pattern: ^(v?[0-9]+(\.[0-9]+){1,3}(-[a-zA-Z0-9_.]+)*(\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*)?)$
                     maxProperties: 5000
                     x-kubernetes-map-type: atomic
+                  restoreData:
+                    description: Whether each host also replaces its target's data
+                      with the backup's, and so loses what the service has stored
+                      since the upgrade. That also works after a rollback that has
+                      kept the data. Default false.
+                    type: boolean
+                    default: false
               ttlSecondsAfterFinished:
                 description: Seconds after which the finished job is deleted. It can
                   change at any time. A deleted job cannot be retried or rolled back,
@@ -6887,9 +6898,9 @@ spec:
                   then, even without drain. Default false.
                 type: boolean
               rollbackKeepingData:
-                description: Like rollback, but each host leaves its target's database
-                  and files as they are. `beehive job rollback --keep-data` creates
-                  such a job.
+                description: The same as rollback without restoreData. The cloud side
+                  of the previous release keeps the data only with this field, so
+                  `beehive job rollback` writes it.
                 type: object
                 properties:
                   job:

@@ -812,8 +812,8 @@ spec:
               onFailure:
                 description: What happens when a stage fails. Halt starts no further
                   node. RollBack also returns the nodes that this rollout upgraded
-                  to their local backups, last first. RollBackKeepingData does so
-                  without restoring their data. Default Halt.
+                  to their local backups, last first. They keep their data. RollBackKeepingData
+                  is the same. Default Halt.
                 type: string
                 default: Halt
                 enum:
@@ -1041,6 +1041,11 @@ spec:
                   rollBackKeepingData:
                     description: Whether the nodes are returned without the backups'
                       data. rollBack is then false.
+                    type: boolean
+                    default: false
+                  restoreData:
+                    description: With rollBack, whether an undo has asked for the
+                      backups' data. Otherwise the nodes keep theirs.
                     type: boolean
                     default: false
                 required:

@@ -12,6 +12,7 @@ from beehive.api.values.version import all_numbers
 
 PREVIOUS_RELEASE = "v0.9.0"
 """The oldest release whose agents are fully served."""
+KEEPS_DATA_BY_DEFAULT = "v0.10.0"
 TOO_OLD = "its agent is too old"
 SEE_STATUS = "beehive status prints the command that upgrades it"
 
@@ -38,3 +39,12 @@ def can_run(spec: NodeUpgradeJobSpec, agent_version: str | None) -> bool:
         return True
     is_own_upgrade = spec.target == AGENT_TARGET and not spec.is_rollback and not work_of(spec)
     return is_own_upgrade and agent_version is not None
+
+
+def takes_settings_for_data(inventory: Inventory | None, target: str | None) -> bool:
+    """Return whether a rollback that keeps the data would leave a kubelet, K3s or RKE2 with the new version's flags.
+
+    Their presets name only settings and no data, so such an agent is sent the rollback that restores everything.
+    """
+    info = inventory.target(target) if inventory else None
+    return bool(inventory and info and info.kubernetes and is_too_old(inventory.agent_version, KEEPS_DATA_BY_DEFAULT))

@@ -27,7 +27,7 @@ _TEXT = {"type": "string"}
 _OF_UPGRADES: Mapping[type[Struct], tuple[str, ...]] = {
     JobStatus: ("digests", "builds", "prefetched", "v1alpha1"),
     NodeEntry: ("historicVersion", "currentVersion", "prefetch", "imageStatus", "changes"),
-    Rollback: ("nodeVersions",),
+    Rollback: ("nodeVersions", "restoreData"),
 }
 """The fields that another kind does not have, unless it lists them."""
 _DESCRIPTIONS = {

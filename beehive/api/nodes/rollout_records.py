@@ -56,6 +56,8 @@ class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """The entry of `via` that a node must have reached before it gets the job's version."""
     is_promoted: bool = False
     """As in `Installation`."""
+    undone: bool = False
+    """As in `Installation`."""
 
 
 def release_of(job: NodeUpgradeJob) -> JobRelease:
@@ -102,6 +104,8 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
         version=canonical(release.version if is_rollback else job.spec.version),
         rollback=is_rollback,
         to_version=rollback_version,
+        undone=release.undone and is_rollback,
+        restores_data=job.spec.restores_data,
         previous=undo_version or rollback_version,
         retries=release.retries.get(node, 0),
         is_promoted=release.is_promoted and not is_rollback,

@@ -120,7 +120,9 @@ OWNER_SELECTOR = f"{GROUP}/owner-selector"
 UNDO = f"{GROUP}/undo"
 """The value of `RETRY` and of `UNDO` is the result of `request_value`."""
 UNDO_KEEPING_DATA = f"{GROUP}/undo-keeping-data"
-"""Like `UNDO`, but the hosts keep their data. It takes precedence."""
+"""The same as `UNDO`. The cloud side of the previous release keeps the data only with this one. It takes precedence."""
+RESTORE_DATA = f"{GROUP}/restore-data"
+"""If it has the same value as `UNDO`, the hosts also get the data of their backups."""
 AGAIN = "/again"
 """The suffix of an `UNDO` value that repeats a rollback which has left nodes behind."""
 APPROVER_PREFIX = f"approved-by.{GROUP}/"
@@ -212,11 +214,9 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     of target, version, image or digests starts a new revision from the first stage. Other changes apply at once."""
     stages: Annotated[tuple[Stage, ...] | None, max_items(20, "{count} stages; a rollout has at most {most}")] = None
     """The stages, in order. By default there is one, named all."""
-    on_failure: Annotated[
-        str, one_of(*ON_FAILURE, complaint="not a valid value; write {}, which keeps the hosts' data")
-    ] = HALT
+    on_failure: Annotated[str, one_of(*ON_FAILURE)] = HALT
     """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this rollout
-    upgraded to their local backups, last first. RollBackKeepingData does so without restoring their data. Default
+    upgraded to their local backups, last first. They keep their data. RollBackKeepingData is the same. Default
     Halt."""
     suspend: bool = False
     """While true, no further node is started, and nodes in progress finish. Default false."""
@@ -387,15 +387,19 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """The name of the check that failed, with the reason CheckFailed. Older releases do not set it."""
     roll_back_keeping_data: bool = False
     """Whether the nodes are returned without the backups' data. rollBack is then false."""
+    restore_data: bool = False
+    """With rollBack, whether an undo has asked for the backups' data. Otherwise the nodes keep theirs."""
 
     @property
     def returns_nodes(self) -> bool:
         """Whether the nodes are returned to their backups, with or without the data."""
         return self.roll_back or self.roll_back_keeping_data
 
-    def with_rollback(self, *, keeps_data: bool) -> "Failure":
+    def with_rollback(self, *, restores_data: bool = False) -> "Failure":
         """Return this failure with exactly one of the two kinds of rollback."""
-        return msgspec.structs.replace(self, roll_back=not keeps_data, roll_back_keeping_data=keeps_data)
+        return msgspec.structs.replace(
+            self, roll_back=restores_data, restore_data=restores_data, roll_back_keeping_data=not restores_data
+        )
 
 
 class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -711,6 +715,12 @@ def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str, s
 def requested_undo(rollout: NodeRollout, status: RolloutStatus, suffix: str = "") -> str | None:
     """Return `UNDO_KEEPING_DATA` or `UNDO`, if that annotation applies to the attempt that the status describes."""
     return next((key for key in (UNDO_KEEPING_DATA, UNDO) if is_requested(rollout, status, key, suffix)), None)
+
+
+def undo_command(rollout: NodeRollout, failure: Failure | None) -> str:
+    """Return the command that continues a rollback. It restores the data only if a person has asked for that."""
+    flag = " --restore-data" if failure and failure.restore_data else ""
+    return f"beehive rollout undo {rollout.metadata.name}{flag}"
 
 
 def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:

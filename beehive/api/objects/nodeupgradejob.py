@@ -141,6 +141,9 @@ class Rollback(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """The name of the job that is rolled back. A ConfigUpdateJob needs it; in an upgrade it is for information."""
     node_versions: _NodeVersions | None = None
     """By node name, the version to return to, for the nodes whose previous version is not spec.version."""
+    restore_data: bool = False
+    """Whether each host also replaces its target's data with the backup's, and so loses what the service has stored
+    since the upgrade. That also works after a rollback that has kept the data. Default false."""
 
 
 class RollbackKeepingData(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -321,8 +324,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     allow_not_ready: bool | None = None
     """Whether a connected node is started even if its Node is not Ready. Default false."""
     rollback: Rollback | None = None
-    """If set, each host returns to spec.version from its local backup, including the backup's data, and downloads
-    nothing. It implies allowDowngrade and allowNotReady. `beehive job rollback` creates such a job."""
+    """If set, each host returns to spec.version from its local backup, and downloads nothing. It keeps today's data
+    unless restoreData is set. It implies allowDowngrade and allowNotReady."""
     ttl_seconds_after_finished: field_types.Seconds | None = None
     """Seconds after which the finished job is deleted. It can change at any time. A deleted job cannot be retried or
     rolled back, and a GitOps tool would create it again. By default the job is kept."""
@@ -358,8 +361,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
             force_setattr(self, "on_offline", "Skip")
 
     rollback_keeping_data: RollbackKeepingData | None = None
-    """Like rollback, but each host leaves its target's database and files as they are. `beehive job rollback
-    --keep-data` creates such a job."""
+    """The same as rollback without restoreData. The cloud side of the previous release keeps the data only with this
+    field, so `beehive job rollback` writes it."""
     wait_for: _WaitFor | None = None
     """What must hold before each node is cordoned and started. Waiting uses no timeout and no failure budget. A
     rollback does not wait, and neither does a node whose target is Down or Unhealthy. By default nothing is checked."""
@@ -370,6 +373,11 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     def is_rollback(self) -> bool:
         """Whether the hosts return to their local backups, with or without the data."""
         return self.rollback is not None or self.rollback_keeping_data is not None
+
+    @property
+    def restores_data(self) -> bool:
+        """Whether a person has asked for the data of the backups."""
+        return self.rollback is not None and self.rollback.restore_data and self.rollback_keeping_data is None
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""

@@ -88,7 +88,7 @@ def _spec(spec: NodeUpgradeJobSpec, path: str) -> Iterator[FieldError]:
 
 def _rollback(spec: NodeUpgradeJobSpec, path: str) -> Iterator[FieldError]:
     if spec.rollback is not None and spec.rollback_keeping_data is not None:
-        yield FieldError(f"{path}.rollbackKeepingData", "spec.rollback would restore the data; remove one of the two")
+        yield FieldError(f"{path}.rollbackKeepingData", "spec.rollback is set too; remove one of the two")
     if spec.image_digest_gatter not in (None, ImageDigests()):
         detail = "a rollback uses no image, so its digest cannot be checked; remove this field"
         yield FieldError(f"{path}.imageDigestGatter", detail)

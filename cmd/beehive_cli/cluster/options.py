@@ -139,6 +139,20 @@ def where(command: Any) -> Any:
     return decorated
 
 
+def restore_data(command: Any) -> Any:
+    """Add the choice of the commands that go back, as the parameter `restores_data`."""
+
+    def refuse_both(context: click.Context, _: click.Parameter, is_given: bool) -> None:
+        if is_given and context.params["restores_data"]:
+            raise click.UsageError("--keep-data is the opposite of --restore-data; give only one")
+
+    restore_help = "Also replace today's data with the backup's, which loses what was stored since the upgrade."
+    keep_help = "Leave the data as it is, which is the default."
+    keep = click.option("--keep-data", is_flag=True, expose_value=False, callback=refuse_both, help=keep_help)
+    restore = click.option("--restore-data", "restores_data", is_flag=True, is_eager=True, help=restore_help)
+    return restore(keep(command))
+
+
 def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[str]:
     """Return the job names with this prefix. On an error or timeout return none, as completion must be silent."""
     flags = (context.params.get(name) or "" for name in Cluster._fields)

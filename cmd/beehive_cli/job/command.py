@@ -27,6 +27,7 @@ from beehive_cli.cluster.options import (
     print_result,
     print_warnings,
     qualified,
+    restore_data,
     show,
     where,
     yes,
@@ -391,7 +392,7 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 @click.option("--concurrency", type=int, metavar="N", help="How many nodes at once; default as in the job.")
 @click.option("--tolerate", metavar="SHARE", help="The share that may fail, such as 10%; default as in the job.")
 @click.option("--on-offline", type=click.Choice(ON_OFFLINE), help="What to do with disconnected nodes; default Skip.")
-@click.option("--keep-data", is_flag=True, help="Restore the program and its configuration, but not its data.")
+@restore_data
 @where
 @yes
 @dry_run
@@ -399,14 +400,14 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **flags: Any) -> int:
     """Create a job that returns each node that a job upgraded to its previous version.
 
-    Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
-    that are NotReady but connected are included. For a ConfigUpdateJob, each host restores only the configuration.
+    Each host restores the program and the configuration from its local backup, keeps its data, and downloads nothing.
+    Nodes that are NotReady but connected are included. For a ConfigUpdateJob, each restores only the configuration.
     """
     from beehive_cli.job import rollback as job_rollback  # noqa: PLC0415 - a list does not need it
 
     listed_names = flags.pop("nodes")
     new_name = flags.pop("new_name")
-    keeps_data = flags.pop("keep_data")
+    restores_data = flags.pop("restores_data")
     chosen = build.split_list(listed_names or "")
     if listed_names is not None and not chosen:
         raise click.UsageError("--nodes names no node; leave it out to roll back all nodes")
@@ -415,14 +416,11 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
         return await jobs.get(name), await jobs.nodes()
 
     source, nodes = where.do(read)
-    selection = job_rollback.select(source.job, nodes, chosen)
+    selection = job_rollback.select(source.job, nodes, chosen, restores_data=restores_data)
     overrides = build.fields({flag: value for flag, value in flags.items() if value is not None})
-    if keeps_data:
-        manifests = job_rollback.manifests_keeping_data(source.job, selection, new_name, overrides)
-    else:
-        manifests = [job_rollback.manifest(source.job, selection, new_name, overrides)]
+    manifests = job_rollback.manifests(source.job, selection, new_name, overrides)
     concurrency = build.job_of(manifests[0]).spec.concurrency
-    summary = job_rollback.describe(source.job, selection, concurrency, keeps_data=keeps_data)
+    summary = job_rollback.describe(source.job, selection, concurrency)
     lines([*wrapped(summary, columns())], err=True)
     if not yes and not dry and not confirmed("Roll back?"):
         return EXIT_USAGE

@@ -60,7 +60,7 @@ def _versions(job: NodeUpgradeJob) -> str:
     if not job.spec.is_rollback:
         return f"{origin} {job.spec.version}".strip()
     has_several_versions = job.spec.rollback and job.spec.rollback.node_versions
-    kind = "rollback" if job.spec.rollback_keeping_data is None else "rollback, keeping the data"
+    kind = "rollback, restoring the data" if job.spec.restores_data else "rollback"
     return f"{origin} {'previous versions' if has_several_versions else job.spec.version} ({kind})".strip()
 
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from beehive.api.nodes.inventory import history_of
+from beehive.api.nodes.inventory import history_of, inventory_of
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kind_specs import ConfigUpdate, work_of
 from beehive.api.objects.kinds import kind_of, reference
@@ -20,6 +20,7 @@ from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.job.build import Manifest
 from beehive_cli.job.explain import ended
+from modules.rules.agent_versions import takes_settings_for_data
 from modules.rules.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from modules.taskmanager import codes
 
@@ -49,9 +50,14 @@ class Selection(NamedTuple):
     """By node, the version to return to."""
     omitted: dict[str, str]
     """By node that the job upgraded, why it is left out."""
+    restores_data: bool = False
+    has_old_kubelets: bool = False
+    """Whether the agents of all nodes take the settings of their kubelet for data."""
 
 
-def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] = ()) -> Selection:
+def select(
+    job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] = (), *, restores_data: bool = False
+) -> Selection:
     """Select the named nodes, or by default all that the job upgraded.
 
     A node that timed out may have been upgraded, so it can be named. Raise RejectedError if the job can still start
@@ -63,15 +69,17 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
         raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
     if work and job.spec.rollback:
         raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
+    if work and restores_data:
+        raise RejectedError(f"Job {job_name} has changed only settings; leave out --restore-data.")
     if not (ended(job) or job.spec.suspend or job.spec.abort):
         rollout = owner_of(job.metadata)
         stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
         raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
     entries = {entry.node_name: entry for entry in job.status.node_status or ()}
-    selection = Selection({}, {})
+    selection = Selection({}, {}, restores_data)
     upgraded = [name for name, entry in entries.items() if _was_upgraded(entry)]
     for name in names or upgraded:
-        version, problem = _previous_version(job, entries.get(name), nodes.get(name))
+        version, problem = _previous_version(job, entries.get(name), nodes.get(name), restores_data=restores_data)
         if not problem:
             selection.versions[name] = version
         elif names:
@@ -80,14 +88,18 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
             selection.omitted[name] = problem
     if not selection.versions:
         raise RejectedError("\n".join((f"Job {job_name} has no node to roll back.", *_omissions(selection))))
-    return selection
+    inventories = (inventory_of(nodes[name]) for name in selection.versions)
+    is_each_old = all(takes_settings_for_data(inventory, job.spec.target) for inventory in inventories)
+    return selection._replace(has_old_kubelets=is_each_old)
 
 
 def _was_upgraded(entry: NodeEntry) -> bool:
     return entry.phase == SUCCESSFUL or entry.reason_code == codes.NODE_UNHEALTHY
 
 
-def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node | None) -> tuple[str, str]:
+def _previous_version(
+    job: NodeUpgradeJob, entry: NodeEntry | None, node: Node | None, *, restores_data: bool
+) -> tuple[str, str]:
     """Return the version that the job replaced on the node, and why the node cannot return to it.
 
     Exactly one of the two strings is empty.
@@ -108,7 +120,10 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     # If the Node's history shows this job's upgrade and then another change, a rollback would undo that one too.
     if replaced_versions and entry.phase == SUCCESSFUL:
         _, latest = history[-1]
-        if not same(latest, installed):
+        has_gone_back = same(history[-1][0], installed) and same(
+            latest, entry.historic_version or replaced_versions[-1]
+        )
+        if not same(latest, installed) and not (restores_data and has_gone_back):
             return "", f"it has changed to {codes.clean_version(latest)} since"
     version = entry.historic_version or (
         replaced_versions[-1] if replaced_versions else ""
@@ -116,7 +131,7 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
 
 
-def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
+def _manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
     """Return the manifest of the rollback job.
 
     Its `version` is the one that most nodes return to, so `nodeVersions` needs to list only the other nodes.
@@ -125,7 +140,7 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
     work = work_of(job.spec)
     fields = msgspec.to_builtins(job.spec)
     inherited = {key: value for key, value in fields.items() if key in _INHERITED}
-    rollback: dict[str, Any] = {"job": job.metadata.name}
+    rollback: dict[str, Any] = {"job": job.metadata.name} | ({"restoreData": True} if selection.restores_data else {})
     change: dict[str, Any]
     if isinstance(work, ConfigUpdate):
         change = {"updateFields": work.update_fields}
@@ -140,31 +155,37 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
     return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
 
 
-def manifests_keeping_data(
-    job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]
-) -> list[Manifest]:
-    """Return the jobs of a rollback that keeps the data, one for each version, as they have no `nodeVersions`."""
-    if work_of(job.spec):  # The rollback of a configuration update never touches the data.
-        return [manifest(job, selection, name, overrides)]
+def manifests(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> list[Manifest]:
+    """Return the jobs of a rollback. They say so that the cloud side of the previous release does the same.
+
+    That keeps the data only with `rollbackKeepingData`, which has no `nodeVersions`, so each version gets a job.
+    """
+    if _is_one_job(job, selection):
+        return [_manifest(job, selection, name, overrides)]
     groups = _grouped(selection.versions)
-    manifests = []
+    jobs = []
     for number, (version, nodes) in enumerate(groups.items(), 1):
         job_name = f"{name}-{number}" if name and len(groups) > 1 else name
-        ordinary = manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
+        ordinary = _manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
         spec = ordinary["spec"]
         spec["rollbackKeepingData"] = spec.pop("rollback")
-        manifests.append(ordinary)
-    return manifests
+        jobs.append(ordinary)
+    return jobs
 
 
-def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int, *, keeps_data: bool = False) -> list[str]:
+def _is_one_job(job: NodeUpgradeJob, selection: Selection) -> bool:
+    """Return whether the rollback is written as `spec.rollback`. That of a configuration update touches no data."""
+    return bool(work_of(job.spec)) or selection.restores_data or selection.has_old_kubelets
+
+
+def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int) -> list[str]:
     """Describe what the rollback will do, including its effect on the hosts' data."""
     count = codes.nodes(len(selection.versions))
     versions = _grouped(selection.versions)
     pace = f"{concurrency:,} at a time"
-    if keeps_data and len(versions) > 1:
+    if len(versions) > 1 and not _is_one_job(job, selection):
         pace = f"in one job for each version, each of which takes {pace}"
-    effect = KEPT_DATA_NOTE if keeps_data else DATA_WARNING
+    effect = DATA_WARNING if selection.restores_data else KEPT_DATA_NOTE
     return [
         f"Rolling back job {job.metadata.name} restores the local backup of {count}, {pace}.",
         *(f"  To {version}: {some(names)}" for version, names in versions.items()),

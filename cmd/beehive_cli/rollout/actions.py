@@ -25,7 +25,7 @@ from beehive_cli.cluster.resource import Patch
 from beehive_cli.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
 from beehive_cli.rollout.client import invalid
 from modules.rollout.plan.nodes.classify import IN_PROGRESS, Snapshot
-from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
+from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning
 from modules.rules.kubeadm import KUBERNETES_TARGET
 from modules.taskmanager.codes import clean_version, nodes, one_line
 
@@ -152,14 +152,14 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
 
 
-def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
+def undo(rollout: NodeRollout, revision: int | None = None, *, restores_data: bool = False) -> Patch:
     """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some.
 
     The first undo of a revision is always possible. If a rollback has already begun, whether automatically or by an
     undo, the request is a repetition, and its value ends in `AGAIN`. A repetition is refused in two cases:
 
     * The rollback is still running.
-    * The rollback has returned all nodes, and an undo would not return any others.
+    * The rollback has returned all nodes, and an undo would neither return any others nor restore their data.
     """
     # A stage without a limit makes a rollout invalid, but the controller can still roll its nodes back.
     has_only_stage_errors = bool(unlimited_stages(rollout.spec)) and not stored_problems(
@@ -172,18 +172,20 @@ def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool 
     has_begun_rollback = failure is not None and failure.returns_nodes
     # After an automatic rollback, an undo still returns the nodes of an earlier revision that was abandoned.
     has_abandoned_nodes = failure is not None and not failure.undone and status.abandoned is not None
-    has_nothing_left = status.phase == api.ROLLED_BACK and not has_abandoned_nodes
+    has_data_left = restores_data and failure is not None and not failure.restore_data
+    has_nothing_left = status.phase == api.ROLLED_BACK and not (has_abandoned_nodes or has_data_left)
     if has_begun_rollback and (status.phase == api.ROLLING_BACK or has_nothing_left):
         raise RejectedError(
             f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
         )
 
-    key, other_key = (api.UNDO_KEEPING_DATA, api.UNDO) if keeps_data else (api.UNDO, api.UNDO_KEEPING_DATA)
-    patch = _annotated(
-        rollout, {key: api.request_value(status) + (api.AGAIN if has_begun_rollback else "")}, release=True
-    )
-    if other_key in (rollout.metadata.annotations or {}):  # The controller may not have acted on it yet.
-        patch["metadata"]["annotations"][other_key] = None
+    # The cloud side of the previous release keeps the data only for `UNDO_KEEPING_DATA`.
+    keys = (api.UNDO, api.RESTORE_DATA) if restores_data else (api.UNDO_KEEPING_DATA,)
+    value = api.request_value(status) + (api.AGAIN if has_begun_rollback else "")
+    patch = _annotated(rollout, dict.fromkeys(keys, value), release=True)
+    for key in (api.UNDO, api.RESTORE_DATA, api.UNDO_KEEPING_DATA):
+        if key not in keys and key in (rollout.metadata.annotations or {}):  # The controller may not have seen it yet.
+            patch["metadata"]["annotations"][key] = None
     return patch
 
 
@@ -210,13 +212,13 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     ]
 
 
-def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
+def would_undo(snapshot: Snapshot, *, restores_data: bool = False) -> list[str]:
     """Describe the effect of an undo. Raise RejectedError as `undo` does."""
     rollout = snapshot.rollout
-    undo(rollout)
+    undo(rollout, restores_data=restores_data)
     returning: dict[str, list[str]] = defaultdict(list)
     left_out: dict[str, list[str]] = defaultdict(list)
-    for node, version in find_returning(snapshot, is_undo=True).items():
+    for node, version in find_returning(snapshot, is_undo=True, restores_data=restores_data).items():
         obstacle = find_lasting_obstacle(snapshot, node, version)
         if obstacle:
             left_out[one_line(obstacle)].append(node)
@@ -229,7 +231,7 @@ def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
         f"have finished, it restores the backups of {nodes(count)}, last first.",
         *(f"  To {version}: {some(names)}" for version, names in returning.items()),
         *(f"  Left out: {some(names)}: {why}" for why, names in left_out.items()),
-        KEPT_DATA_NOTE if keeps_data else DATA_WARNING,
+        DATA_WARNING if restores_data else KEPT_DATA_NOTE,
     ]
 
 
@@ -251,7 +253,7 @@ def advice(rollout: NodeRollout) -> str:
     name = rollout.metadata.name
     status = rollout.status
     if status.reason == RolloutReason.ROLLBACK_INCOMPLETE:
-        command = undo_command(rollout, status.failure)
+        command = api.undo_command(rollout, status.failure)
         return f"An offline node goes back by itself when it returns. For any other, fix the cause and run: {command}"
     retry_advice = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
     if status.phase == api.FAILED and rollout.spec.template.target != KUBERNETES_TARGET:

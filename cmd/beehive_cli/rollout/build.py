@@ -9,7 +9,7 @@ import yaml
 
 from beehive import documents
 from beehive.api.crd.noderollout_crd import rollout_schema
-from beehive.api.objects.noderollout import API_VERSION, KIND, NodeRollout
+from beehive.api.objects.noderollout import API_VERSION, KIND, ROLL_BACK, ROLL_BACK_KEEPING_DATA, NodeRollout
 from beehive.api.values import window_spelling
 from beehive.api.values.field_limits import Schema
 from beehive.api.values.text_rules import printable
@@ -34,6 +34,8 @@ def manifest(name: str, version: str, flags: dict[str, Any]) -> Manifest:
     own = {"selector": "selector", "stage": "stages", "on_failure": "onFailure", "suspend": "suspend"}
     template = job_build.spec(version, {flag: value for flag, value in flags.items() if flag not in own})
     spec = {"selector": {}, "template": template} | {own[flag]: flags[flag] for flag in own if flag in flags}
+    if spec.get("onFailure") == ROLL_BACK:  # Only the longer name keeps the data under the previous release too.
+        spec["onFailure"] = ROLL_BACK_KEEPING_DATA
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
 
 

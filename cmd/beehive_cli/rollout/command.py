@@ -22,6 +22,7 @@ from beehive_cli.cluster.options import (
     output,
     print_attention,
     print_warnings,
+    restore_data,
     show,
     where,
     yes,
@@ -338,24 +339,24 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 
 @rollout.command()
 @name
-@click.option("--keep-data", is_flag=True, help="Restore the program and its configuration, but not its data.")
+@restore_data
 @where
 @yes
 @dry_run
 @output
-def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
-    """Stop the current revision, and restore the backups from before the releases that did not complete."""
+def undo(name: str, restores_data: bool, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Stop the current revision, and return the hosts to the versions before it. They keep their data."""
     revision = None
     if not yes and not dry:
         stored = _stored(where, name)
         revision = stored.status.revision
         # The patch is discarded. This call raises for an invalid rollout, of which no snapshot can be made.
-        actions.undo(stored)
+        actions.undo(stored, restores_data=restores_data)
         snapshot = rollout_plan.snapshot_of(stored, do(where, _read), now())
-        lines([*wrapped(actions.would_undo(snapshot, keeps_data=keep_data), columns())], err=True)
+        lines([*wrapped(actions.would_undo(snapshot, restores_data=restores_data), columns())], err=True)
         if not confirmed("Undo it?"):
             return EXIT_USAGE
-    patch_of = functools.partial(actions.undo, revision=revision, keeps_data=keep_data)
+    patch_of = functools.partial(actions.undo, revision=revision, restores_data=restores_data)
     changed = do(where, lambda rollouts: rollouts.change(name, patch_of, dry=dry))
     print_result(changed, output, dry, f"Rollout {name} is being undone. {_follow(changed)}")
     return EXIT_OK

@@ -118,8 +118,7 @@ def headlines(expected: Preview) -> list[str]:
     """Return the sentences above the table of stages."""
     snapshot = expected.snapshot
     template = expected.snapshot.template
-    rollbacks = {api.ROLL_BACK: "rolls back", api.ROLL_BACK_KEEPING_DATA: "rolls back and keeps the data"}
-    failure = rollbacks.get(snapshot.rollout.spec.on_failure, "halts")
+    failure = "halts" if snapshot.rollout.spec.on_failure == api.HALT else "rolls back"
     head = [
         f"Rollout {snapshot.rollout.metadata.name} to {template.version}, revision {snapshot.status.revision}: "
         f"{count_of(len(snapshot.selected))} selected, {len(snapshot.find(UPDATED)):,} at the version, "

@@ -187,12 +187,14 @@ def _path_of(job: NodeUpgradeJob) -> str:
 
 
 def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
+    manifests = partial(rollback.manifests, job, selection, "", {})
+
     def describe() -> list[str]:
-        return rollback.describe(job, selection, job_of(rollback.manifest(job, selection, "", {})).spec.concurrency)
+        return rollback.describe(job, selection, job_of(manifests()[0]).spec.concurrency)
 
     async def perform(client: Client) -> str:
-        created = await Jobs(client).create(rollback.manifest(job, selection, "", {}))
-        return _path_of(created.job)
+        created = [await Jobs(client).create(manifest) for manifest in manifests()]
+        return _path_of(created[0].job) if len(created) == 1 else "/jobs"
 
     may_create = Permission("create", kind_of(job).group, kind_of(job).plural)
     # The confirmation is valid only for the nodes and versions that the operator was shown.

@@ -146,6 +146,7 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str], minimum: str = "") ->
         has_offered_digests=_has_offered_digests(snapshot),
         retries=retried,
         is_promoted=snapshot.is_promoted,
+        undone=status.failure is not None and status.failure.undone,
     )
     return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
 

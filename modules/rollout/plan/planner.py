@@ -222,7 +222,7 @@ def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[Stage
     if not is_wanted or row is None:  # A catch-up belongs to no stage, so its failure has no row.
         return failure
     if failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row):
-        return failure.with_rollback(keeps_data=on_failure == api.ROLL_BACK_KEEPING_DATA)
+        return failure.with_rollback()
     return failure
 
 

@@ -238,6 +238,9 @@ def _apply_requests(
 ) -> RolloutStatus:
     """Apply a retry or an undo. A retry waits for a rollback that is running."""
     failure = status.failure
+    if failure and failure.roll_back and not failure.restore_data:  # No person has asked for the data.
+        failure = failure.with_rollback()
+        status = replace(status, failure=failure)
     rolls_back = failure is not None and failure.returns_nodes
     is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(owned_job.is_open for owned_job in owned))
     if api.is_requested(rollout, status, api.RETRY) and not is_busy:
@@ -246,6 +249,7 @@ def _apply_requests(
     # A repeated undo begins a new attempt, so that the nodes whose rollback has failed are tried again. A first undo
     # applies only if no rollback has begun.
     request = api.requested_undo(rollout, status, api.AGAIN)
+    restores_data = api.is_requested(rollout, status, api.RESTORE_DATA, api.AGAIN if request else "")
     if request:
         status = _next_attempt(rollout, status, owned, nodes)
     elif not rolls_back:
@@ -255,7 +259,7 @@ def _apply_requests(
     undone = Failure(
         stage=status.stage or api.CATCH_UP_STAGE, reason=RolloutReason.UNDONE, message="an undo was requested"
     )
-    failure = (failure or undone).with_rollback(keeps_data=request == api.UNDO_KEEPING_DATA)
+    failure = (failure or undone).with_rollback(restores_data=restores_data and request == api.UNDO)
     return replace(status, failure=replace(failure, undone=True))
 
 

@@ -15,7 +15,7 @@ from beehive.api.nodes.inventory import is_connected
 from beehive.api.nodes.node import hold_of, is_ready
 from beehive.api.nodes.rollout_records import reason_of
 from beehive.api.objects import nodeupgradejob as job_api
-from beehive.api.objects.noderollout import ROLLBACK_STAGE, Failure, NodeRollout
+from beehive.api.objects.noderollout import ROLLBACK_STAGE, Failure, undo_command
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec, Rollback, RollbackKeepingData
 from beehive.api.objects.reasons import ReasonCode
 from beehive.api.objects.rollout_reasons import RolloutReason
@@ -37,7 +37,7 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
 
     `failure` may be new, and so not yet in the snapshot's status.
     """
-    versions = find_returning(snapshot, is_undo=failure.undone)
+    versions = find_returning(snapshot, is_undo=failure.undone, restores_data=failure.restore_data)
 
     # Each node that must return and is not in progress waits in a job, is due for one, or has an obstacle.
     queued = []
@@ -71,16 +71,30 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     return Step(reason=RolloutReason.ROLLED_BACK, waits=_explain_others(snapshot, failure))
 
 
-def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
-    """Return the version that each node must return to, the last upgraded node first."""
+def find_returning(snapshot: Snapshot, *, is_undo: bool, restores_data: bool = False) -> dict[str, str]:
+    """Return the version that each node must return to, the last upgraded node first.
+
+    With `restores_data`, that includes the nodes that have gone back already, but have kept their data.
+    """
     returning = []
     for name, seen in snapshot.nodes.items():
         if seen.record is None:
             continue
         version = snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)
+        if restores_data and not version and _has_kept_data(snapshot, name):
+            version = seen.record.to_version
         if version:
             returning.append((seen.record.ended, seen.record.order, name, version))
     return {name: version for _, _, name, version in sorted(returning, reverse=True)}
+
+
+def _has_kept_data(snapshot: Snapshot, name: str) -> bool:
+    seen = snapshot.nodes[name]
+    record = seen.record
+    if record is None or not record.rollback or not snapshot.is_of_revision(record):
+        return False
+    has_restored = record.restores_data and record.result == installed_release.SUCCEEDED
+    return same(seen.version, record.to_version) and not has_restored
 
 
 def _find_former(snapshot: Snapshot, name: str) -> str | None:
@@ -151,12 +165,6 @@ def _is_silent(snapshot: Snapshot, name: str) -> bool:
     return snapshot.is_of_revision(record) and (not record.result or record.reason_code == ReasonCode.TIMED_OUT)
 
 
-def undo_command(rollout: NodeRollout, failure: Failure | None) -> str:
-    """Return the command that continues a rollback. It must not restore data that the rollback has kept so far."""
-    flag = " --keep-data" if failure and failure.roll_back_keeping_data else ""
-    return f"beehive rollout undo {rollout.metadata.name}{flag}"
-
-
 def _explain_others(snapshot: Snapshot, failure: Failure) -> list[WaitStatus]:
     """Name the nodes that a finished rollback has left on a version which did not complete."""
     version = snapshot.status.version
@@ -192,7 +200,7 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
         rollback_keeping_data=None,
     )
     undone_job = _name_undone_job(snapshot, first)
-    if failure.roll_back_keeping_data:
+    if not failure.restore_data:
         # Such a job has no `nodeVersions`, so each version gets one of its own.
         return replace(
             spec,
@@ -204,7 +212,7 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) ->
     # The job names the most common version, and lists only the nodes that return to another.
     [(usual_version, _)] = Counter(due[name] for name in names).most_common(1)
     other_versions = {name: due[name] for name in names if due[name] != usual_version}
-    rollback = Rollback(job=undone_job, node_versions=other_versions or None)
+    rollback = Rollback(job=undone_job, node_versions=other_versions or None, restore_data=True)
     return replace(spec, version=usual_version, node_names=tuple(names), rollback=rollback)
 
 

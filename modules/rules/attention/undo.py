@@ -84,6 +84,7 @@ def advise_on_missed(rollout: NodeRollout, objects: Objects) -> str:
     if nodes and all(node and absence.is_away(node) for node in nodes):
         return "an offline host goes back by itself when it returns, so switch it on, or hold it"
     failure = rollout.status.failure
-    flag = " --keep-data" if failure and failure.roll_back_keeping_data else ""
-    command = f"beehive rollout undo {rollout.metadata.name}{flag}"
-    return f"remove the cause on those hosts, and then try them again with {command}"
+    advice = f"remove the cause on those hosts, and then try them again with {api.undo_command(rollout, failure)}"
+    if failure and failure.restore_data:
+        return advice
+    return f"{advice}; if the old version cannot read today's data, add --restore-data"

@@ -160,10 +160,10 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
         yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
     if is_copy(job.metadata):
         yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
-    if job.spec.rollback_keeping_data is not None:
-        yield "It is a rollback: each host restores the program and configuration of its backup, and keeps its data."
-    elif job.spec.is_rollback and not work_of(job.spec):
+    if job.spec.restores_data:
         yield "It is a rollback: each host restores its local backup, including its configuration and data."
+    elif job.spec.is_rollback and not work_of(job.spec):
+        yield "It is a rollback: each host restores the program and configuration of its backup, and keeps its data."
     if isinstance(work_of(job.spec), ConfigUpdate) and not job.spec.is_rollback:
         yield "This plan has not checked the fields. Each host does that before it changes anything."
     if exists:

@@ -23,8 +23,7 @@ export function newRollout({ navigate }) {
     text("name", "Name", "north", { required: true }), target, text("version", "Version", "v1.23.1", { required: true }),
     text("image", "Image repository", "kubeedge/installation-package"), text("selector", "Nodes by label", "all nodes"),
     text("concurrency", "Nodes at once", "1", { type: "number", min: 1 }), text("tolerate", "May fail", "10%"),
-    choice("onFailure", "If a stage fails", [["", "Halt"], ["RollBack", "Roll back"],
-      ["RollBackKeepingData", "Roll back, and keep the data"]]));
+    choice("onFailure", "If a stage fails", [["", "Halt"], ["RollBack", "Roll back"]]));
   const stages = h("ol", { class: "stages" }, FIRST_STAGES.map(stageRow));
   const addStage = () => {
     stages.insertBefore(stageRow(), stages.lastElementChild).querySelector("input").focus();

@@ -195,6 +195,8 @@ def _apply_final_report(
     remarks = reported_remarks(report)
     if phase == SUCCESSFUL and remarks:
         reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])
+    if code == ReasonCode.ROLLED_BACK and (command := _restore_command(job)):
+        reason = write_message(codes.one_line(reason), (), ending=f"if the data is the cause, run: {command}")
     # A new success counts only after the Node's verification. Until then the entry keeps its phase.
     if phase == SUCCESSFUL and entry.phase != SUCCESSFUL and verifies(job.spec):
         phase = entry.phase
@@ -212,6 +214,17 @@ def _apply_final_report(
         revision=report.revision,
         wait_seconds=entry.wait_seconds if code == codes.VERIFYING else 0,  # A rollback may need that time too.
     )
+
+
+def _restore_command(job: NodeUpgradeJob) -> str:
+    """Return the command that asks for the backups' data, if this job is a rollback that keeps today's."""
+    spec = job.spec
+    rollback = spec.rollback_keeping_data or spec.rollback
+    if rollback is None or spec.restores_data or work_of(spec):
+        return ""
+    if rollout := owner_of(job.metadata):
+        return f"beehive rollout undo {rollout} --restore-data"
+    return f"beehive job rollback {rollback.job or 'JOB'} --restore-data"
 
 
 def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:

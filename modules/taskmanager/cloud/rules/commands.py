@@ -4,10 +4,12 @@ import math
 
 from msgspec.structs import replace
 
+from beehive.api.nodes.inventory import inventory_of
 from beehive.api.nodes.node import Node
 from beehive.api.nodes.rollout_records import origin_of, release_of
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
+from modules.rules.agent_versions import takes_settings_for_data
 from modules.taskmanager.cloud.rules.builds import needs_binding
 from modules.taskmanager.cloud.rules.entries import deadline
 from modules.taskmanager.cloud.rules.task_spec import task_spec
@@ -28,6 +30,8 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | N
         needs_build=needs_binding(job),
         builds=job.status.builds or (),
     )
+    if spec.rollback_keeping_data and node and takes_settings_for_data(inventory_of(node), job.spec.target):
+        spec = replace(spec, rollback=True, rollback_keeping_data=False)
     return StartTask(
         job=job.metadata.name,
         uid=job.metadata.uid,

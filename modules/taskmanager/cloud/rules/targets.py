@@ -1,10 +1,13 @@
 """The gates by which a node's agent must understand the task, and its host must have the job's target."""
 
-from beehive.api.nodes.inventory import TargetInfo, inventory_of, parsed, target_of
+from beehive.api.nodes.inventory import DOWN, TargetInfo, inventory_of, parsed, target_of
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
+from beehive.api.values.version import same
+from modules.rules.agent_versions import KEEPS_DATA_BY_DEFAULT, is_too_old
+from modules.rules.health import latest_inventory
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 
@@ -35,10 +38,24 @@ def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
     if end := unfit_agent(job, entry.node_name, context):
         return end
     node = context.nodes[entry.node_name]
+    if _cannot_restore_later(job, node, context):
+        reason = f"it has gone back already, and only an agent of {KEEPS_DATA_BY_DEFAULT} restores the data afterwards"
+        return End(SKIPPED, codes.AGENT_TOO_OLD, reason)
     lacks_inventory = bool(job.spec.target) and inventory_of(node) is None
     if context.fleet.awaits_version(entry.node_name) or lacks_inventory or _hides_kubernetes(job, node, context):
         return Wait(WaitCode.NOT_KNOWN_YET, "waiting for its agent's report of what the host runs")
     return ALLOW
+
+
+def _cannot_restore_later(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
+    """Return whether the agent would answer a request for the backup's data by saying that it has the version."""
+    name = node.metadata.name
+    inventory = latest_inventory(node, context.fleet.reported(name)) if job.spec.restores_data else None
+    if inventory is None or not is_too_old(inventory.agent_version, KEEPS_DATA_BY_DEFAULT):
+        return False
+    target = inventory.target(job.spec.target)
+    is_down = target is not None and target.health is not None and target.health.state == DOWN
+    return target is not None and same(target.version, job.spec.version_for(name)) and not is_down
 
 
 def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:

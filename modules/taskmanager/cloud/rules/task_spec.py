@@ -20,6 +20,7 @@ def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None
     work = work_of(spec)
     if isinstance(work, ConfigUpdate) and spec.rollback is not None:
         work = replace(work, restores=spec.rollback.job)
+    keeps_data = spec.is_rollback and not spec.restores_data and not work  # An update has no data.
     return TaskSpec(
         version="" if work else canonical(spec.version_for(node)),
         image="" if work else spec.image or DEFAULT_IMAGE,
@@ -30,7 +31,8 @@ def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None
         allow_downgrade=spec.allow_downgrade or spec.is_rollback,
         upgrade_tool=spec.upgrade_tool,
         timeout_seconds=spec.timeout_seconds or DEFAULT_TIMEOUT,
-        rollback=spec.rollback is not None and spec.rollback_keeping_data is None,
-        rollback_keeping_data=spec.rollback_keeping_data is not None,
+        rollback=spec.is_rollback and not keeps_data,
+        rollback_keeping_data=keeps_data,
+        restores_data=spec.restores_data,
         target=spec.target or "",
     )
