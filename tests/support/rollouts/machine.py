@@ -135,7 +135,7 @@ class Operator(RuleBasedStateMachine):
     def check_start(self, job, name):
         sim = self.sim
         self.require(not self.is_held(name), "no job starts a held node")
-        if api.UID_LABEL not in (job.metadata.labels or {}) or job.spec.rollback:
+        if api.UID_LABEL not in (job.metadata.labels or {}) or job.spec.is_rollback:
             return
         self.require(job.spec.version == self.version, "only the current release is installed")
         self.require(name in self.selected(), "only a selected node is started")

@@ -364,7 +364,7 @@ class Host:
         unchanged = a_report(final=True, from_version=version, to_version=version, **about)
         if version == task.spec.version:
             self._finish(replace(unchanged, code="AlreadyAtVersion"))
-        elif task.spec.rollback or (self.world.is_registry_up and self.is_reachable):
+        elif task.spec.from_backup or (self.world.is_registry_up and self.is_reachable):
             self._send_new(a_report(action="Upgrade", from_version=version, to_version=version, **about))
             await self._replace(task)
         else:
@@ -378,10 +378,10 @@ class Host:
         await asyncio.sleep(self.random.uniform(35, 70))
         old, is_revert = self.program.version, isinstance(task, RollBackTask)
         new = task.from_version if is_revert else task.spec.version
-        if is_revert or task.spec.rollback:
+        if is_revert or task.spec.from_backup:
             self.world.note_rewind(self, old)
         origin = None if is_revert else task.spec.origin
-        self.program.install(new, BY_ROLLOUT, rollback=is_revert or task.spec.rollback, origin=origin)
+        self.program.install(new, BY_ROLLOUT, rollback=is_revert or task.spec.from_backup, origin=origin)
         del self.program.plans[:-3]
         self._is_replacing = False
         self._cancel("network")

@@ -397,7 +397,7 @@ def test_create_passes_the_verification_flags(api: Embedded, beehive: Run) -> No
     assert spec["verify"] == {"node": "Required", "timeoutSeconds": 120, "minReadySeconds": 45, "pods": True}
 
 
-def test_rollback_warns_about_the_data_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
+def test_rollback_says_what_happens_to_the_data_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
     for name in "ab":
         api.node(name)
     beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")
@@ -406,13 +406,18 @@ def test_rollback_warns_about_the_data_and_needs_confirmation(api: Embedded, bee
     for flags, expected in (((), 2), (("--dry-run",), 0), (("--nodes", " ", "--yes"), 2)):
         code, _, err = beehive("rollback", "north", "--name", "back", *flags)
         assert (code, api.http.get(f"{JOBS}/back").status_code) == (expected, 404)
-        assert ("restores the configuration and data of its backup" in err) == ("--nodes" not in flags)
+        assert ("and keeps its data" in err) == ("--nodes" not in flags)
     code, out, err = beehive("rollback", "north", "--name", "back", "--nodes", "b", "--on-offline", "Wait", "--yes")
     assert (code, out) == (0, "Created job back. Follow it with: beehive job watch back\n")
-    assert "data of its backup" in err
     spec = api.job("back")["spec"]
     assert (spec["version"], spec["nodeNames"], spec["onOffline"]) == ("v1.22.0", ["b"], "Wait")
-    assert spec["rollback"] == {"job": "north"}
+    assert (spec.get("rollback"), spec["rollbackKeepingData"]) == (None, {"job": "north"})
+
+    code, _, err = beehive("rollback", "north", "--name", "data", "--restore-data", "--yes")
+    assert (code, api.job("data")["spec"]["rollback"]) == (0, {"job": "north", "restoreData": True})
+    assert "data of its backup" in err
+    assert beehive("rollback", "north", "--keep-data", "--restore-data", "--yes")[0] == 2
+    assert beehive("rollback", "north", "--keep-data", "--yes")[0] == 0
 
 
 @pytest.mark.parametrize(

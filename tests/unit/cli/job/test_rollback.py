@@ -29,11 +29,12 @@ def finished(*entries, phase="Failure", **spec):
 def test_job_lists_only_the_exceptions_and_inherits_the_rollout_settings():
     pins = ImageDigests(amd64="sha256:" + "0" * 64)
     job = finished(*ENTRIES, concurrency=5, verify=Verification(min_ready_seconds=9), image_digest_gatter=pins, retry=2)
-    manifest = rollback.manifest(job, rollback.select(job, NODES), "", {"failureTolerate": "1"})
+    (manifest,) = rollback.manifests(job, rollback.select(job, NODES, restores_data=True), "", {"failureTolerate": "1"})
     assert manifest["metadata"] == {"generateName": "north-rollback-"}
     assert manifest["spec"] == {
         "version": OLD, "nodeNames": ["a", "b", "c"], "concurrency": 5, "failureTolerate": "1",
-        "verify": {"minReadySeconds": 9}, "rollback": {"job": "north", "nodeVersions": {"b": OLDER}},
+        "verify": {"minReadySeconds": 9},
+        "rollback": {"job": "north", "nodeVersions": {"b": OLDER}, "restoreData": True},
     }  # fmt: skip
     assert [build.job_of(manifest).spec.version_for(name) for name in "abc"] == [OLD, OLDER, OLD]
 
@@ -63,8 +64,20 @@ def test_history_supplies_a_missing_version_and_excludes_nodes_that_moved_on():
         "  Left out, because it has changed to v1.24.0 since: b",
         "  Left out, because its Node no longer exists: c",
         "  Left out, because its previous version is not known: g",
-        rollback.DATA_WARNING,
+        rollback.KEPT_DATA_NOTE,
     ]
+
+
+def test_node_that_has_gone_back_is_selected_again_only_for_its_data():
+    job = finished(ENTRIES[0], an_entry("b", "Successful", historic_version=OLD))
+    known = {
+        "a": a_node("a", annotations={HISTORY: f"{OLD}->{NEW};{NEW}->{OLD}"}),
+        "b": a_node("b", annotations={HISTORY: f"{OLD}->{NEW};{NEW}->v1.24.0"}),
+    }
+
+    assert rollback.select(job, known, restores_data=True).versions == {"a": OLD}
+    with pytest.raises(RejectedError, match="has no node to roll back"):
+        rollback.select(job, known)
 
 
 def test_job_must_be_stopped_and_have_upgraded_a_node():
@@ -80,6 +93,6 @@ def test_rollback_of_5000_nodes_with_mixed_versions_and_the_longest_name_is_vali
     entries = [an_entry(name, "Successful", historic_version=f"v1.20.{index % 9}") for index, name in enumerate(names)]
     job = finished(*entries)
     job = msgspec.structs.replace(job, metadata=msgspec.structs.replace(job.metadata, name="x" * 200))
-    manifest = rollback.manifest(job, rollback.select(job, nodes(*names)), "", {})
+    (manifest,) = rollback.manifests(job, rollback.select(job, nodes(*names), restores_data=True), "", {})
     assert len(build.job_of(manifest).spec.rollback.node_versions) == 4444
     assert len(manifest["metadata"]["generateName"]) + 5 == 200

@@ -45,7 +45,7 @@ def test_options_become_a_manifest(capsys):
         template={"concurrency": 5, "windows": [{"start": "22:00", "end": "04:00"}]},
         selector={"matchLabels": {"region": "north"}},
         stages=[canary, {"name": "early", "size": "5%"}, REST],
-        onFailure="RollBack",
+        onFailure="RollBackKeepingData",
         suspend=True,
     )
 

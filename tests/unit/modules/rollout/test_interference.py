@@ -625,7 +625,7 @@ def test_released_rollout_that_was_undone_is_held_when_it_is_restored():
     sim = Fleet()
     sim.keeps_records = False
     sim.start()
-    sim.do(actions.undo)
+    sim.do(lambda rollout: {"metadata": {"annotations": {api.UNDO: api.request_value(rollout.status)}}})
     assert list(sim.rollout.metadata.annotations) == [api.UNDO]
     sim.recreate(annotations=True)
     sim.keeps_records = True

@@ -14,7 +14,7 @@ from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt, run_request
-from modules.upgrader.versions import planning, restore_plan
+from modules.upgrader.versions import planning, way_back
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, last_notes, put
 
@@ -138,7 +138,7 @@ def test_rollback_is_refused_before_the_stop_without_a_way_back(tmp_path, monkey
     host = upgraded(tmp_path, database=f"{DATA}/queue", config=CONFIG)
     plan = plan_keeping_data(host)
     if obstacle == "no space":
-        monkeypatch.setattr(restore_plan, "disk_free", lambda _: 0)
+        monkeypatch.setattr(way_back, "disk_free", lambda _: 0)
         with pytest.raises(RejectedError, match="MB more free space"):
             dry_run.rollback(host, FIRST, keeps_data=True)
     elif obstacle == "no version":
