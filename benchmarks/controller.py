@@ -26,6 +26,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.rollout_records import JobRelease
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, SUCCESSFUL, JobStatus, NodeEntry
 from beehive.api.objects.reasons import ReasonCode
@@ -224,7 +225,7 @@ def _create_half_done_rollout(server: ApiServer, finished: Sequence[str]) -> Non
 def _create_finished_job(server: ApiServer, rollout: NodeRollout, earlier: int, nodes: tuple[str, ...]) -> None:
     spec = replace(rollout.spec.template, node_names=nodes)
     ended_at = rfc3339(time.time() - _AGE_OF_FINISHED_JOBS)
-    release = JobRelease(id=api.release_id(rollout.spec.template), version=NEW)
+    release = JobRelease(id=rollout_revisions.release_id(rollout.spec.template), version=NEW)
     annotations = {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
     job = build_job(
         rollout, RolloutStatus(revision=1, attempt=1, last_job=earlier), (), REST["name"], spec, 0, annotations

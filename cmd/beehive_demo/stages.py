@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.errors import RuntimeFailedError
 from beehive_cli.rollout import actions
@@ -63,7 +64,7 @@ def run_stages(
         show(rollout)
         status = rollout.status
         has_caught_up = status.phase == api.COMPLETED and not status.pending
-        if status.phase == api.AWAITING_APPROVAL and not api.is_approved(rollout, status, status.stage):
+        if status.phase == api.AWAITING_APPROVAL and not rollout_revisions.is_approved(rollout, status, status.stage):
             time.sleep(_APPROVAL_DELAY)
             print_line(
                 f"The demo approves the canary, as an operator would: beehive rollout approve {JOB} {status.stage}"

@@ -8,7 +8,7 @@ import pytest
 
 from beehive.api.nodes import inventory
 from beehive.api.nodes.node import Node
-from beehive.api.objects import noderollout
+from beehive.api.objects import noderollout, rollout_revisions
 from beehive.api.validation.rollout_rules import rollout_problems
 from modules.clients.images import ImageRequest
 from modules.upgrader import targets
@@ -38,8 +38,8 @@ def test_a_rollout_is_read_whole_and_keeps_its_revision_and_approval(old, moment
     assert list(formats.lost(read["status"], stored["status"])) == []
     rollout = msgspec.convert(stored, noderollout.NodeRollout)
     assert rollout_problems(rollout.metadata.name, rollout.spec) == []
-    assert not noderollout.is_revised(rollout), "it would start again from its first stage"
-    assert noderollout.is_approved(rollout, rollout.status, "canary") is (moment == "completed")
+    assert not rollout_revisions.is_revised(rollout), "it would start again from its first stage"
+    assert rollout_revisions.is_approved(rollout, rollout.status, "canary") is (moment == "completed")
 
 
 @pytest.mark.parametrize("moment", ["waiting", "completed"])

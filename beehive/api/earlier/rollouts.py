@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.objects.restored import ORIGINAL_UID
@@ -21,10 +22,14 @@ def convert_status(rollout: NodeRollout, of_revision: Iterable[NodeUpgradeJobSpe
     if status.uid or not status.revision:
         return None
     template = rollout.spec.template
-    former = next((spec for spec in of_revision if not spec.is_rollback), None) if api.is_revised(rollout) else template
+    former = (
+        next((spec for spec in of_revision if not spec.is_rollback), None)
+        if rollout_revisions.is_revised(rollout)
+        else template
+    )
     if former is None:
         return None
-    release = api.release_id(template if _is_same_release(former, template) else former)
+    release = rollout_revisions.release_id(template if _is_same_release(former, template) else former)
     version = canonical(former.version)
     return replace(status, release=release, version=version, unrecorded_version=version)
 
@@ -36,7 +41,7 @@ def _is_same_release(spec: NodeUpgradeJobSpec, template: NodeUpgradeJobSpec) -> 
     """
     pins = template.image_digest_gatter
     comparable = replace(spec, image_digest_gatter=pins) if pins and not pins.by_architecture() else spec
-    return api.release_id(comparable) == api.release_id(template)
+    return rollout_revisions.release_id(comparable) == rollout_revisions.release_id(template)
 
 
 def has_run_without_uid(rollout: NodeRollout) -> bool:

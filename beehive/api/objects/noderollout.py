@@ -7,21 +7,19 @@ A *revision* is one release on its way through the stages. A new target, version
 must stay healthy before the next stage begins.
 """
 
-import hashlib
 from typing import Annotated
 
 import msgspec
 from msgspec import Struct
 
 from beehive.api.objects.meta import Conditions, ObjectMeta
-from beehive.api.objects.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeUpgradeJobSpec
+from beehive.api.objects.nodeupgradejob import Build, LabelSelector, NodeUpgradeJobSpec
 from beehive.api.objects.remarks.codes import meaning_of
 from beehive.api.objects.waits import WaitStatus
 from beehive.api.values import limits
 from beehive.api.values.field_limits import CEL_RULES, Limit, matching, max_items, max_length, one_of
 from beehive.api.values.field_types import ATOMIC, HistoryLimit, Seconds
-from beehive.api.values.version import canonical, same
-from beehive.api.values.version_range import MAX_RANGE_LENGTH, is_later
+from beehive.api.values.version_range import MAX_RANGE_LENGTH
 
 GROUP = "beehive.kubeedge.io"
 VERSION = "v1alpha1"
@@ -118,7 +116,7 @@ RETRY = f"{GROUP}/retry"
 OWNER_SELECTOR = f"{GROUP}/owner-selector"
 """On a job with `waitFor` or `pauseSeconds`, the selector of its rollout or reboot policy, as JSON."""
 UNDO = f"{GROUP}/undo"
-"""The value of `RETRY` and of `UNDO` is the result of `request_value`."""
+"""The value of `RETRY` and of `UNDO` is the result of `rollout_revisions.request_value`."""
 UNDO_KEEPING_DATA = f"{GROUP}/undo-keeping-data"
 """Like `UNDO`, but the hosts keep their data. It takes precedence."""
 AGAIN = "/again"
@@ -126,7 +124,7 @@ AGAIN = "/again"
 APPROVER_PREFIX = f"approved-by.{GROUP}/"
 """Followed by a stage's name. The webhook sets it to the approval's value, a space and the name of the user."""
 PROMOTE = f"{GROUP}/promote"
-"""Ends a soak. The value is the result of `promotion_value`, so a retry or a new revision cancels it."""
+"""Ends a soak. The value comes from `rollout_revisions.promotion_value`, so a retry or a new revision cancels it."""
 ALL_STAGES = "*"
 """The stage of a promotion that skips all remaining soaks and approvals."""
 PROMOTED_BY = f"{GROUP}/promoted-by"
@@ -636,118 +634,3 @@ def retry_command(job: ObjectMeta, reference: str = "") -> str:
         verb = "undo" if is_rollback else "retry"
         return f"beehive rollout {verb} {rollout}"
     return f"beehive job retry {reference or job.name}"
-
-
-def wanted_version(rollout: NodeRollout) -> str:
-    """Return the version that the rollout installs now: the template's, unless `follow` or `via` chose another.
-
-    The choice is stored in `status.releases`, together with the template's target and version at that time. Those two
-    show whether the template has been edited since.
-    """
-    template = rollout.spec.template
-    releases = rollout.status.releases
-    if releases is None or not releases.version:
-        return template.version
-    if releases.target != (template.target or ""):  # The version was chosen for another target.
-        return template.version
-    if same(releases.start, template.version):
-        return releases.version
-    # The template's version has been edited. A rollout that follows releases does not go back to an older one.
-    is_ahead = rollout.spec.follow is not None and is_later(releases.version, template.version)
-    return releases.version if is_ahead else template.version
-
-
-def as_followed(rollout: NodeRollout) -> NodeRollout:
-    """Return the rollout with `wanted_version` in its template. The result must not be stored."""
-    version = wanted_version(rollout)
-    if same(version, rollout.spec.template.version):
-        return rollout
-    template = msgspec.structs.replace(rollout.spec.template, version=version)
-    return msgspec.structs.replace(rollout, spec=msgspec.structs.replace(rollout.spec, template=template))
-
-
-def revision_hash(rollout: NodeRollout, revision: int) -> str:
-    """Return the hash of the current template as this revision of this object.
-
-    Defaults are left out, so neither writing one out nor a field that a later release adds changes the hash.
-    """
-    parts = (rollout.metadata.uid, revision, as_followed(rollout).spec.template)
-    return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
-
-
-def release_id(template: NodeUpgradeJobSpec) -> str:
-    """Return the hash of what a template installs. A registry's token is no part of that, because it is renewed.
-
-    The digests identify the content if the template pins any. Otherwise the registry in which they are looked up takes
-    their place.
-    """
-    pins = template.image_digest_gatter or ImageDigests()
-    registry = pins.registry_api.host if pins.registry_api else ""
-    parts = (template.target or "", canonical(template.version), template.image, pins.by_architecture() or registry)
-    return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
-
-
-def is_revised(rollout: NodeRollout) -> bool:
-    """Return whether the status does not describe the current template yet."""
-    return rollout.status.revision_hash != revision_hash(rollout, rollout.status.revision)
-
-
-def request_value(status: RolloutStatus) -> str:
-    """Return the value of a `RETRY` or `UNDO` annotation that applies to the current attempt."""
-    return f"{status.revision_hash}/{status.attempt}"
-
-
-def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str, suffix: str = "") -> bool:
-    """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes.
-
-    The annotation's value is `HASH/ATTEMPT`, followed by `suffix`. The suffix is `AGAIN` for a repeated undo, and
-    `/STAGE` for a promotion. A value from an earlier attempt or revision no longer matches, so a request expires
-    without being removed.
-    """
-    named, _, attempt = (rollout.metadata.annotations or {}).get(annotation, "").partition("/")
-    return _names_revision(named, status) and attempt == f"{status.attempt}{suffix}"
-
-
-def requested_undo(rollout: NodeRollout, status: RolloutStatus, suffix: str = "") -> str | None:
-    """Return `UNDO_KEEPING_DATA` or `UNDO`, if that annotation applies to the attempt that the status describes."""
-    return next((key for key in (UNDO_KEEPING_DATA, UNDO) if is_requested(rollout, status, key, suffix)), None)
-
-
-def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
-    """Return whether the stage is approved for the revision that the status describes."""
-    return _names_revision((rollout.metadata.annotations or {}).get(APPROVAL_PREFIX + stage), status)
-
-
-def approver(rollout: NodeRollout, status: RolloutStatus, stage: str) -> str:
-    """Return who approved the stage, or an empty string if nobody has, or if the webhook did not see it."""
-    annotations = rollout.metadata.annotations or {}
-    if not is_approved(rollout, status, stage):
-        return ""
-    # The webhook records the approval's value with the user. Another value means that it saw only an earlier approval.
-    recorded_approval, _, user = annotations.get(APPROVER_PREFIX + stage, "").partition(" ")
-    return user if recorded_approval == annotations[APPROVAL_PREFIX + stage] else ""
-
-
-def promotion_value(status: RolloutStatus, stage: str) -> str:
-    """Return the value of a `PROMOTE` annotation for a stage of the current attempt, or for `ALL_STAGES`."""
-    return f"{request_value(status)}/{stage}"
-
-
-def is_promoted(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
-    """Return whether an operator has promoted the stage, or all stages, in the current attempt.
-
-    Pass `ALL_STAGES` as `stage` to ask only about a promotion of all stages.
-    """
-    return any(is_requested(rollout, status, PROMOTE, f"/{name}") for name in (stage, ALL_STAGES))
-
-
-def promoter(rollout: NodeRollout) -> str:
-    """Return who made the last promotion, or an empty string if the webhook did not see it."""
-    annotations = rollout.metadata.annotations or {}
-    named, _, user = annotations.get(PROMOTED_BY, "").partition(" ")
-    return user if named == annotations.get(PROMOTE) else ""
-
-
-def _names_revision(value: str | None, status: RolloutStatus) -> bool:
-    """Return whether `value` is the revision's current hash or one of its earlier hashes."""
-    return value == status.revision_hash or value in (status.earlier_hashes or ())

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.objects.rollout_reasons import RolloutReason
@@ -45,7 +46,7 @@ def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_
     """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
     template = rollout.spec.template
     name = rollout.metadata.name
-    reached = api.wanted_version(rollout)
+    reached = rollout_revisions.wanted_version(rollout)
     if rollout.status.failure and rollout.status.releases:  # A release that has failed is no floor.
         reached = (rollout.status.releases.proved or (version,))[-1]
     if rollout.spec.follow and is_later(reached, version):
@@ -98,11 +99,13 @@ def promote(rollout: NodeRollout, revision: int | None = None, *, full: bool = F
         raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
     if not status.stage:
         raise RejectedError(f"Rollout {name} has nothing to promote: all of its stages have passed.")
-    if api.is_promoted(rollout, status, api.ALL_STAGES):
+    if rollout_revisions.is_promoted(rollout, status, api.ALL_STAGES):
         return {}
     if not full:
         _must_have_soak_left(rollout)
-    return _annotated(rollout, {api.PROMOTE: api.promotion_value(status, api.ALL_STAGES if full else status.stage)})
+    return _annotated(
+        rollout, {api.PROMOTE: rollout_revisions.promotion_value(status, api.ALL_STAGES if full else status.stage)}
+    )
 
 
 def promote_as_shown(shown: NodeRollout, rollout: NodeRollout, *, full: bool) -> Patch:
@@ -133,7 +136,7 @@ def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
     status = rollout.status
     effect = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
     return [
-        f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)} will {effect}. "
+        f"Rollout {rollout.metadata.name} to {rollout_revisions.wanted_version(rollout)} will {effect}. "
         f"{nodes(status.pending)} have yet to get the version.",
         "Checks, the hosts' health, windows and budgets still apply, and a failure cancels the promotion.",
     ]
@@ -149,7 +152,7 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     has_nodes_left = status.failed or status.skipped or status.reason == RolloutReason.NO_NODE_UPGRADED
     if status.failure is None and not has_nodes_left:
         raise RejectedError(f"Rollout {name} has nothing to retry: it has not failed, and neither has any node.")
-    return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
+    return _annotated(rollout, {api.RETRY: rollout_revisions.request_value(status)}, release=True)
 
 
 def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
@@ -180,7 +183,9 @@ def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool 
 
     key, other_key = (api.UNDO_KEEPING_DATA, api.UNDO) if keeps_data else (api.UNDO, api.UNDO_KEEPING_DATA)
     patch = _annotated(
-        rollout, {key: api.request_value(status) + (api.AGAIN if has_begun_rollback else "")}, release=True
+        rollout,
+        {key: rollout_revisions.request_value(status) + (api.AGAIN if has_begun_rollback else "")},
+        release=True,
     )
     if other_key in (rollout.metadata.annotations or {}):  # The controller may not have acted on it yet.
         patch["metadata"]["annotations"][other_key] = None
@@ -191,7 +196,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(rollout)
     status = rollout.status
-    start = f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)}"
+    start = f"Rollout {rollout.metadata.name} to {rollout_revisions.wanted_version(rollout)}"
     changed = (
         f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
     )
@@ -238,7 +243,7 @@ def would_delete(rollout: NodeRollout) -> list[str]:
     status = rollout.status
     name = rollout.metadata.name
     return [
-        f"Rollout {name} to {api.wanted_version(rollout)} will be deleted with its jobs.",
+        f"Rollout {name} to {rollout_revisions.wanted_version(rollout)} will be deleted with its jobs.",
         "Each node keeps its version.",
         f"{nodes(status.pending)} will not be started, and {nodes(status.in_progress)} in progress will stop, "
         "unless they have begun to replace their program.",
@@ -264,7 +269,7 @@ def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_inval
     name = rollout.metadata.name
     if rollout.status.phase == api.INVALID and not may_be_invalid:
         raise RejectedError(f"Rollout {name} is invalid: {rollout.status.waiting}")
-    if api.is_revised(rollout):
+    if rollout_revisions.is_revised(rollout):
         raise RejectedError(
             f"Beehive has not started the current template of rollout {name} yet. Try again in a moment, "
             "and check that its cloud side is running."

@@ -8,7 +8,8 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.objects.noderollout import API_VERSION, INVALID, PLURAL, NodeRollout, is_revised
+from beehive.api.objects.noderollout import API_VERSION, INVALID, PLURAL, NodeRollout
+from beehive.api.objects.rollout_revisions import is_revised
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.cluster.resource import Kind, Patch, Resource
 from beehive_cli.job import errors as job_errors

@@ -6,7 +6,8 @@ from typing import Any
 
 import click
 
-from beehive.api.objects.noderollout import PASSED, RESUMED, NodeRollout, wanted_version
+from beehive.api.objects.noderollout import PASSED, RESUMED, NodeRollout
+from beehive.api.objects.rollout_revisions import wanted_version
 from beehive.api.validation.rollout_rules import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli.cluster.list_options import ListOptions, list_options, show_each, watch_objects

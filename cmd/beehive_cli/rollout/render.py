@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import NodeRollout, Stage, StageStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
@@ -38,7 +39,7 @@ def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> lis
         status = rollout.status
         row = [
             rollout.metadata.name,
-            api.wanted_version(rollout),
+            rollout_revisions.wanted_version(rollout),
             status.phase or "new",
             status.stage or "-",
             status.done or "-",
@@ -52,8 +53,8 @@ def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> lis
 def headline(rollout: NodeRollout) -> str:
     """Return one sentence with the phase and the counts."""
     status = rollout.status
-    start = f"Rollout {rollout.metadata.name} to {api.wanted_version(rollout)}"
-    if api.is_revised(rollout) and status.phase != api.INVALID:
+    start = f"Rollout {rollout.metadata.name} to {rollout_revisions.wanted_version(rollout)}"
+    if rollout_revisions.is_revised(rollout) and status.phase != api.INVALID:
         return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
     counts = (
         (status.in_progress, "in progress"),

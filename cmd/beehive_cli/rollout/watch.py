@@ -12,6 +12,7 @@ from rich.live import Live
 from rich.text import Text
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.waits import waits_of
 from beehive.errors import RejectedError
@@ -40,10 +41,13 @@ def _has_open_request(rollout: NodeRollout) -> bool:
     then no longer matches. A first undo keeps the attempt, and has been acted on once the status shows a rollback.
     """
     status = rollout.status
-    if api.is_requested(rollout, status, api.RETRY) or api.requested_undo(rollout, status, api.AGAIN) is not None:
+    if (
+        rollout_revisions.is_requested(rollout, status, api.RETRY)
+        or rollout_revisions.requested_undo(rollout, status, api.AGAIN) is not None
+    ):
         return True
     is_undone = status.failure is not None and status.failure.returns_nodes
-    return api.requested_undo(rollout, status) is not None and not is_undone
+    return rollout_revisions.requested_undo(rollout, status) is not None and not is_undone
 
 
 async def watch(rollouts: Rollouts, name: str, timeout: float | None) -> bool:

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from beehive.api.nodes.inventory import HEALTHY, inventory_of
 from beehive.api.nodes.node import Node, is_edge
-from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects import noderebootpolicy, noderollout, rollout_revisions
 from beehive.api.objects.etcd import TWO_VOTERS, Turn
 from beehive.api.objects.kinds import reference
 from beehive.api.objects.waits import WaitCode, WaitStatus, waits_of
@@ -164,7 +164,7 @@ def _list_work(objects: Objects) -> Iterator[Work]:
         status = rollout.status
         if status.phase in _ACTIVE or (status.phase == noderollout.COMPLETED and status.pending):
             stage = f' in stage "{status.stage}"' if status.stage else ""
-            title = f"Rollout {name} to {noderollout.wanted_version(rollout)} is {status.phase or 'new'}{stage}"
+            title = f"Rollout {name} to {rollout_revisions.wanted_version(rollout)} is {status.phase or 'new'}{stage}"
             progress = f"{status.updated:,} of {status.total:,} updated"
             yield Work(rollout.kind, name, status.phase, f"{title}: {progress}", waits_of(status))
     for policy in objects.policies:

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from beehive.api.nodes.node import Node, hold_of
-from beehive.api.objects import noderebootpolicy, noderollout
+from beehive.api.objects import noderebootpolicy, noderollout, rollout_revisions
 from beehive.api.objects.kind_specs import summary_of
 from beehive.api.objects.kinds import kind_of, reference
 from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
@@ -204,7 +204,7 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
     """Yield a rollout's actions. Each is offered only if its patch is possible now and would change something."""
     name = rollout.metadata.name
     status = rollout.status
-    version = noderollout.wanted_version(rollout)
+    version = rollout_revisions.wanted_version(rollout)
     may_patch = Permission("patch", noderollout.GROUP, noderollout.PLURAL, name)
 
     def would_undo() -> list[str]:
@@ -242,7 +242,7 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
 
 def _state_of(rollout: NodeRollout) -> str:
     """Return a text that changes when the rollout is recreated, or gets a new revision, attempt or stage."""
-    return f"{rollout.metadata.uid}/{noderollout.request_value(rollout.status)}/{rollout.status.stage}"
+    return f"{rollout.metadata.uid}/{rollout_revisions.request_value(rollout.status)}/{rollout.status.stage}"
 
 
 def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) -> Callable[[Client], Awaitable[str]]:

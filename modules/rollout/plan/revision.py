@@ -8,6 +8,7 @@ from beehive.api.earlier import rollouts as earlier
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
 from beehive.api.nodes.rollout_records import release_of
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
 from beehive.api.objects.restored import is_copy
 from beehive.api.objects.rollout_reasons import RolloutReason
@@ -35,7 +36,7 @@ def _convert_status(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> RolloutS
 def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return the status for the current spec and annotations, with a row for each stage."""
     status = _take_over(rollout, owned, nodes)
-    if status.release != api.release_id(rollout.spec.template):
+    if status.release != rollout_revisions.release_id(rollout.spec.template):
         status = _begin_revision(rollout, status, owned, nodes)
     status = _apply_requests(rollout, _follow_template(rollout, status), owned, nodes)
     rows = {row.name: row for row in status.stages or ()}
@@ -140,7 +141,7 @@ def _installed(record: Installation, revision: Revision, uid: str) -> bool:
 def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return the first status. If an earlier one was lost, continue the revision that the jobs and the nodes name."""
     template = rollout.spec.template
-    release = api.release_id(template)
+    release = rollout_revisions.release_id(template)
     revision, attempt, last_release = max(_list_attempts(rollout, owned, nodes), default=(0, 0, ""))
     if last_release != release:
         revision = max(revision, rollout.status.revision) + 1
@@ -183,7 +184,7 @@ def _begin_revision(
         revision=max(status.revision, last_seen) + 1,
         adopted=may_be_behind or last_seen > status.revision,
         attempt=1,
-        release=api.release_id(template),
+        release=rollout_revisions.release_id(template),
         version=canonical(template.version),
         held=status.is_auto_suspended,
         abandoned=abandoned or None,
@@ -222,7 +223,7 @@ def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStat
 
     The hash that is replaced is kept in any case, because a request that names it may be on its way.
     """
-    current = api.revision_hash(rollout, status.revision)
+    current = rollout_revisions.revision_hash(rollout, status.revision)
     if status.revision_hash == current:
         return status
     named = {value.partition("/")[0] for value in (rollout.metadata.annotations or {}).values()}
@@ -240,16 +241,16 @@ def _apply_requests(
     failure = status.failure
     rolls_back = failure is not None and failure.returns_nodes
     is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(owned_job.is_open for owned_job in owned))
-    if api.is_requested(rollout, status, api.RETRY) and not is_busy:
+    if rollout_revisions.is_requested(rollout, status, api.RETRY) and not is_busy:
         return _retry(_next_attempt(rollout, status, owned, nodes), nodes, from_start=rolls_back)
 
     # A repeated undo begins a new attempt, so that the nodes whose rollback has failed are tried again. A first undo
     # applies only if no rollback has begun.
-    request = api.requested_undo(rollout, status, api.AGAIN)
+    request = rollout_revisions.requested_undo(rollout, status, api.AGAIN)
     if request:
         status = _next_attempt(rollout, status, owned, nodes)
     elif not rolls_back:
-        request = api.requested_undo(rollout, status)
+        request = rollout_revisions.requested_undo(rollout, status)
     if request is None:
         return status
     undone = Failure(

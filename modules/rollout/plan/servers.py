@@ -9,7 +9,7 @@ would be newer than a server.
 from typing import NamedTuple
 
 from beehive.api.nodes.node import Node
-from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.values.version import is_distribution, is_newer, same
@@ -56,7 +56,7 @@ def have_taken(version: str, rollout: NodeRollout, claim: Claim) -> bool:
 
 def _has_proved(rollout: NodeRollout, version: str) -> bool:
     releases = rollout.status.releases
-    versions = (api.wanted_version(rollout), *((releases.proved if releases else None) or ()))
+    versions = (rollout_revisions.wanted_version(rollout), *((releases.proved if releases else None) or ()))
     minor = skew.minor_of(version) or (0, 0)
     # Servers that have completed a later minor version will never take a patch of this one.
     proofs = (known for known in versions if same(version, known) or (skew.minor_of(known) or minor) > minor)
@@ -69,8 +69,8 @@ def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
     That is so while it rolls the version out, and after it has abandoned it.
     """
     status = rollout.status
-    template = api.as_followed(rollout).spec.template
-    is_current = status.release == api.release_id(template)
+    template = rollout_revisions.as_followed(rollout).spec.template
+    is_current = status.release == rollout_revisions.release_id(template)
     is_complete = is_current and not status.stage and status.failure is None
     if same(template.version, version):
         return not is_complete

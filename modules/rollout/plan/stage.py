@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.node import readiness_stamp
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import Failure, Stage, StageStatus
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
@@ -68,7 +69,7 @@ def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStat
         skipped=counts[OFFLINE] + counts[DECLINED] + counts[SUPERSEDED],
         rolled_back=counts[CHANGED] + counts[RETURNED],
         reached=share.reached,
-        approved_by=api.approver(snapshot.rollout, snapshot.status, row.name),
+        approved_by=rollout_revisions.approver(snapshot.rollout, snapshot.status, row.name),
     )
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.inventory import inventory_of
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback
 from beehive.api.values.version import is_newer
 from beehive.errors import RejectedError
@@ -229,7 +230,7 @@ class Operator(RuleBasedStateMachine):
         assert turns, f"it settles: {sim.status}"
 
     def awaits_retry(self):
-        return api.is_requested(self.sim.rollout, self.sim.status, api.RETRY)
+        return rollout_revisions.is_requested(self.sim.rollout, self.sim.status, api.RETRY)
 
     def request(self, action, *arguments):
         """Run a command, and return whether it was accepted."""

@@ -6,6 +6,7 @@ import msgspec
 
 from beehive.api.nodes.inventory import inventory_of
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
@@ -33,7 +34,7 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
     returned = render.count_returned(rollout)
     return {
         "name": rollout.metadata.name,
-        "version": api.wanted_version(rollout),
+        "version": rollout_revisions.wanted_version(rollout),
         "target": rollout.spec.template.target,
         "phase": status.phase or "New",
         "follows": _follows(rollout),
@@ -112,7 +113,7 @@ def new_rollout_view(snapshot: Snapshot, _parameters: Mapping[str, str], _now: f
 def _window(rollout: NodeRollout, snapshot: Snapshot, now: float) -> WindowPreview | None:
     """Return the state of the template's windows, unless it has none or the controller has not accepted them."""
     spec = rollout.spec.job_spec()
-    if not spec.windows or api.is_revised(rollout) or rollout.status.phase == api.INVALID:
+    if not spec.windows or rollout_revisions.is_revised(rollout) or rollout.status.phase == api.INVALID:
         return None
     nodes = [snapshot.nodes[name] for name in selected(spec, snapshot.nodes)]
     return window_preview(NodeUpgradeJob(metadata=rollout.metadata, spec=spec), nodes, now)
@@ -140,7 +141,7 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
             for check in stage.checks or ()
         ],
         "needsApproval": stage.approval == api.MANUAL,
-        "isApproved": api.is_approved(rollout, rollout.status, stage.name),
+        "isApproved": rollout_revisions.is_approved(rollout, rollout.status, stage.name),
         "approvedBy": row.approved_by,
     }
 

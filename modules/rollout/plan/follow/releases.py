@@ -22,6 +22,7 @@ from beehive.api.nodes.inventory import running_version, target_of
 from beehive.api.nodes.node import hold_of, is_ready
 from beehive.api.nodes.rollout_records import installation_key, installation_on
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.meta import Condition, set_condition
 from beehive.api.objects.noderollout import NodeRollout, Offer, ProvedImage, Releases, RolloutStatus
 from beehive.api.objects.rollout_reasons import RolloutReason
@@ -67,7 +68,7 @@ def apply(rollout: NodeRollout, choice: Choice) -> NodeRollout:
     """Return the rollout as the planner sees it: its template has the chosen version."""
     if choice.releases is None and rollout.status.releases is None:
         return rollout
-    return api.as_followed(replace(rollout, status=replace(rollout.status, releases=choice.releases)))
+    return rollout_revisions.as_followed(replace(rollout, status=replace(rollout.status, releases=choice.releases)))
 
 
 def record(rollout: NodeRollout, status: RolloutStatus, choice: Choice, now: float) -> RolloutStatus:
@@ -123,7 +124,9 @@ def _list_via_images(rollout: NodeRollout, releases: Releases) -> tuple[ProvedIm
     images = {image.release: image for image in releases.via_images or ()}
     if not status.stage and (status.digests or status.builds):
         images[status.release] = ProvedImage(release=status.release, digests=status.digests, builds=status.builds)
-    ids = {api.release_id(replace(rollout.spec.template, version=entry)) for entry in rollout.spec.via or ()}
+    ids = {
+        rollout_revisions.release_id(replace(rollout.spec.template, version=entry)) for entry in rollout.spec.via or ()
+    }
     return tuple(image for release, image in images.items() if release in ids) or None
 
 
@@ -152,7 +155,7 @@ def _list_taken(rollout: NodeRollout, stored: Releases | None, claim: Claim) -> 
 
 def _is_release(rollout: NodeRollout, version: str, release: str) -> bool:
     """Return whether the ID is that of the template's target and image with this version."""
-    return release == api.release_id(replace(rollout.spec.template, version=version))
+    return release == rollout_revisions.release_id(replace(rollout.spec.template, version=version))
 
 
 def _list_records(rollout: NodeRollout, claim: Claim) -> Iterator[Installation]:
@@ -192,11 +195,13 @@ def _explain_busy(rollout: NodeRollout, *, is_stuck: bool = False) -> str | None
     if rollout.spec.suspend or status.is_auto_suspended:
         return "the rollout is resumed"
     is_undoing = status.failure is not None and status.failure.returns_nodes
-    if status.phase == api.ROLLING_BACK or api.requested_undo(rollout, status, api.AGAIN if is_undoing else ""):
+    if status.phase == api.ROLLING_BACK or rollout_revisions.requested_undo(
+        rollout, status, api.AGAIN if is_undoing else ""
+    ):
         return "the rollback has ended"
-    is_current = status.uid == rollout.metadata.uid and not api.is_revised(rollout)
+    is_current = status.uid == rollout.metadata.uid and not rollout_revisions.is_revised(rollout)
     is_idle = status.phase in _IDLE_PHASES or status.reason in _IDLE_REASONS or is_stuck
-    if not is_current or not is_idle or api.is_requested(rollout, status, api.RETRY):
+    if not is_current or not is_idle or rollout_revisions.is_requested(rollout, status, api.RETRY):
         return "the current stages have ended"
     return None
 

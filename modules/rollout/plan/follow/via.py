@@ -1,7 +1,8 @@
 """Find the version that a node must get before the rollout's own, because `spec.via` lets no node skip it."""
 
-from beehive.api.objects.noderollout import NodeRollout, ProvedImage, release_id
+from beehive.api.objects.noderollout import NodeRollout, ProvedImage
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.objects.rollout_revisions import release_id
 from beehive.api.values.version import canonical, is_newer
 from beehive.api.values.version_range import release_order
 from modules.rules import skew

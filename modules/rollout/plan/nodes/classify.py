@@ -20,6 +20,7 @@ from beehive.api.nodes.node import Node, hold_of, is_ready, readiness_stamp, rea
 from beehive.api.nodes.rollout_records import reason_of
 from beehive.api.objects import noderollout as api
 from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.reasons import ReasonCode
@@ -134,7 +135,7 @@ class Snapshot:
         self._is_newer = cache(lambda version: is_newer(version, status.version))
         self._stages = rollout.spec.all_stages()
         self.longest_soak = max(stage.soak_seconds for stage in self._stages)
-        self.is_promoted = any(api.is_promoted(rollout, status, stage.name) for stage in self._stages)
+        self.is_promoted = any(rollout_revisions.is_promoted(rollout, status, stage.name) for stage in self._stages)
         budget = self.template.disruption_budget
         self._group_by = (budget.group_by if budget else None) or ()
         self.control_plane = servers.observe_control_plane(rollout, claim)

@@ -11,7 +11,7 @@ from itertools import takewhile
 from msgspec.structs import replace
 
 from beehive.api.nodes.inventory import BURST_LENGTHS, CRASHES, ChangeCounts, Health, is_connected
-from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import Comparison
 from beehive.api.values.version import same
 from modules.rollout.plan.nodes.classify import IN_PROGRESS, UPDATED, Snapshot
@@ -76,7 +76,7 @@ def _compare_all(snapshot: Snapshot, kept: dict[str, Comparison], failed: dict[s
 def _note_decision(snapshot: Snapshot, entry: Comparison) -> Comparison:
     """End the wait for a person with a promotion, or once the stage that it holds has passed within its tolerance."""
     status = snapshot.status
-    if status.stage and api.is_promoted(snapshot.rollout, status, status.stage):
+    if status.stage and rollout_revisions.is_promoted(snapshot.rollout, status, status.stage):
         return replace(entry, needs_person=False, is_accepted=True)
     holds_stage = entry.outages > 1 or snapshot.index.nodes[entry.name].stage in (status.stage, None)
     return entry if status.stage and holds_stage else replace(entry, needs_person=False)

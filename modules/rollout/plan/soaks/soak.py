@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from beehive.api.nodes.inventory import DEGRADED, history_key
 from beehive.api.objects import noderollout as api
 from beehive.api.objects import nodeupgradejob as job_api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import Failure, Stage, StageStatus
 from beehive.api.objects.rollout_reasons import RolloutReason
 from beehive.api.objects.waits import WaitCode, WaitStatus, wait_of
@@ -89,7 +90,7 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
 
 def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str]) -> StageStatus:
     """End the soak of a promoted stage now. Its checks and its hosts must still answer after that."""
-    if not api.is_promoted(snapshot.rollout, snapshot.status, stage.name):
+    if not rollout_revisions.is_promoted(snapshot.rollout, snapshot.status, stage.name):
         return replace(row, promoted_time=None, promoted_despite=None, promoted_by="")
     if not row.promoted_time and row.phase != api.UPGRADING:  # One from before the soak has seen nothing.
         healths = ((name, snapshot.nodes[name].health) for name in watched)
@@ -98,7 +99,7 @@ def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched
         shown.update(name for name, entry in snapshot.comparisons.items() if entry.excuse and name in watched)
         row = replace(row, promoted_despite=tuple(sorted(shown)[:_MAX_NAMED]) or None)
     promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
-    return replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
+    return replace(row, promoted_time=promoted, promoted_by=rollout_revisions.promoter(snapshot.rollout))
 
 
 def _expect_proof(evidence: Evidence) -> float:
@@ -358,9 +359,9 @@ _WAITS: tuple[Callable[[_Soak], Step | None], ...] = (
 def _needs_approval(snapshot: Snapshot, stage: Stage) -> bool:
     rollout = snapshot.rollout
     status = snapshot.status
-    if stage.approval != api.MANUAL or api.is_promoted(rollout, status, api.ALL_STAGES):
+    if stage.approval != api.MANUAL or rollout_revisions.is_promoted(rollout, status, api.ALL_STAGES):
         return False
-    return not api.is_approved(rollout, status, stage.name)
+    return not rollout_revisions.is_approved(rollout, status, stage.name)
 
 
 def _find_upgrade_time(snapshot: Snapshot, name: str) -> str:

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.meta import condition
 from beehive.api.objects.nodeupgradejob import Window
 from beehive.api.values.version_range import is_in_range, parse_range, version_of_tag
@@ -74,7 +75,7 @@ def test_later_release_is_a_revision_through_all_stages_and_the_spec_stays():
     sim = following()
     offer(sim, SECOND, soaks=0)
     assert (sim.status.revision, sim.status.version, sim.versions()) == (2, SECOND, {SECOND: 1, NEW: 2})
-    assert not api.is_revised(sim.rollout)
+    assert not rollout_revisions.is_revised(sim.rollout)
     settle(sim)
     assert (sim.status.phase, sim.versions()) == ("Completed", {SECOND: 3})
     assert sim.rollout.spec.template.version == NEW

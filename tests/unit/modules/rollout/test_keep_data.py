@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive_cli.job import explain
 from beehive_cli.job import rollback as job_rollback
 from beehive_cli.rollout import actions
@@ -86,7 +87,7 @@ def test_incomplete_undo_is_continued_in_the_same_way(sim):
 
 def test_request_that_keeps_the_data_outranks_an_ordinary_one(sim):
     complete(sim)
-    value = api.request_value(sim.status)
+    value = rollout_revisions.request_value(sim.status)
     request(sim, lambda _: {"metadata": {"annotations": {api.UNDO: value, api.UNDO_KEEPING_DATA: value}}})
     assert_only_data_is_kept(sim)
 

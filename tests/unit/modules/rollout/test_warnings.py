@@ -3,8 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.objects.noderollout import UNDO, request_value
+from beehive.api.objects.noderollout import UNDO
 from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.objects.rollout_revisions import request_value
 from tests.support.rollouts.simulation import RolloutSimulation
 
 REMARKS = (RemarkCode.EDITS_REPLACED.of(["app.conf"]), RemarkCode.EDITS_KEPT.of(["notes"]))

@@ -5,7 +5,8 @@ import pytest
 
 from beehive.api.crd.noderollout_crd import rollout_crd_yaml, rollout_schema
 from beehive.api.crd.upgrade_job_crd import schema
-from beehive.api.objects.noderollout import NOT_IN_TEMPLATE, revision_hash
+from beehive.api.objects.noderollout import NOT_IN_TEMPLATE
+from beehive.api.objects.rollout_revisions import revision_hash
 from beehive.api.validation.rollout_rules import rollout_problems, rollout_warnings
 from tests.support.samples.noderollouts import CANARY, CRD, INVALID, REST, decoded, manifest
 
