@@ -260,7 +260,8 @@ class RolloutSimulation:
 
     def annotate(self, patch: dict[str, Any]) -> None:
         """Apply a patch of `beehive_cli.rollout.actions`."""
-        annotations = (self.rollout.metadata.annotations or {}) | patch["metadata"]["annotations"]
+        merged = (self.rollout.metadata.annotations or {}) | patch["metadata"]["annotations"]
+        annotations = {key: value for key, value in merged.items() if value is not None}
         self.rollouts["north"] = replace(self.rollout, metadata=replace(self.rollout.metadata, annotations=annotations))
 
     def edit_job(self, name: str, labels: dict[str, str] | None = None, **fields: Any) -> None:
@@ -548,7 +549,7 @@ class RolloutSimulation:
         unchanged = replace(rolled_back(**about), from_version=old, to_version=old)
         if name in self.refusals:
             return replace(unchanged, **self.refusals[name])
-        if same(old, spec.version):
+        if same(old, spec.version) and not spec.restores_data:
             return replace(unchanged, code="AlreadyAtVersion")
         if is_newer(old, spec.version) and not spec.allow_downgrade:
             return replace(unchanged, code="Newer")

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.rollout_records import INSTALLATION
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, Rollback, Window
 from beehive.errors import RejectedError
 from beehive_cli.job import actions as job_actions
@@ -625,7 +626,7 @@ def test_released_rollout_that_was_undone_is_held_when_it_is_restored():
     sim = Fleet()
     sim.keeps_records = False
     sim.start()
-    sim.do(lambda rollout: {"metadata": {"annotations": {api.UNDO: api.request_value(rollout.status)}}})
+    sim.do(lambda rollout: {"metadata": {"annotations": {api.UNDO: rollout_revisions.request_value(rollout.status)}}})
     assert list(sim.rollout.metadata.annotations) == [api.UNDO]
     sim.recreate(annotations=True)
     sim.keeps_records = True

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.rollout_records import origin_of
 from beehive.api.objects import noderollout as api
+from beehive.api.objects import rollout_revisions
 from beehive.errors import RejectedError
 from beehive_cli.job import explain
 from beehive_cli.job import rollback as job_rollback
@@ -80,7 +81,7 @@ def test_failed_stage_is_rolled_back_with_todays_data(sim, on_failure):
 def test_annotation_that_was_written_by_hand_keeps_the_data(sim):
     complete(sim)
 
-    request(sim, lambda _: {"metadata": {"annotations": {api.UNDO: api.request_value(sim.status)}}})
+    request(sim, lambda _: {"metadata": {"annotations": {api.UNDO: rollout_revisions.request_value(sim.status)}}})
 
     assert_only_data_is_kept(sim)
     assert all(origin.undone for origin in rollback_origins(sim))
@@ -89,7 +90,7 @@ def test_annotation_that_was_written_by_hand_keeps_the_data(sim):
 def test_undo_that_the_previous_release_has_begun_goes_on_without_the_data(sim):
     complete(sim)
     failure = api.Failure(stage="rest", reason="Undone", message="an undo was requested", roll_back=True, undone=True)
-    sim.rollout = replace(sim.rollout, status=replace(sim.status, failure=failure))
+    sim.rollouts["north"] = replace(sim.rollout, status=replace(sim.status, failure=failure))
 
     sim.run()
 
@@ -135,7 +136,7 @@ def test_incomplete_undo_is_continued_in_the_same_way(sim):
 
 def test_request_that_keeps_the_data_outranks_an_ordinary_one(sim):
     complete(sim)
-    value = api.request_value(sim.status)
+    value = rollout_revisions.request_value(sim.status)
     request(sim, lambda _: {"metadata": {"annotations": {api.UNDO: value, api.UNDO_KEEPING_DATA: value}}})
     assert_only_data_is_kept(sim)
 

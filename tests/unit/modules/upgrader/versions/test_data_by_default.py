@@ -1,6 +1,5 @@
 """Only an upgrade that fails its own verification restores data unasked, and no rollback loses any for want of room."""
 
-import shutil
 import uuid
 
 import pytest
@@ -10,7 +9,7 @@ from beehive.api.nodes.installed_release import Installation
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.request import request_of
 from modules.upgrader.keadm import dry_run
-from modules.upgrader.keadm.attempts import run_request
+from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.versions import planning, way_back
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, last_notes, put
@@ -177,8 +176,9 @@ def test_backup_without_data_never_removes_any(tmp_path, monkeypatch):
 def test_broken_program_goes_back_although_it_cannot_be_saved(tmp_path):
     host = upgraded(tmp_path)
     host.memory.running = ""
-    shutil.copy("/dev/null", host.layout.executable)
+    plan = replace(planning.rollback(host, uuid.uuid4().hex, SECOND, FIRST), keeps_data=True)
+    put(host.layout.executable, "garbage")
 
-    assert host.roll_back(keeps_data=True).ok
+    assert run_attempt(host, plan).ok
 
     assert (host.memory.running, (tmp_path / QUEUE).read_text()) == (FIRST, "new")
