@@ -49,6 +49,7 @@ def keadm(tmp_path, earlier):
 
     def run(python, action):
         version = ("--historical-version", "v1.0.0") if action == "rollback" else ()
+        version += ("--restore-data",) if version and python == TODAY else ()
         command = (*python, "-m", "modules.upgrader.tool", action, "edge", *version, "--settings", settings)
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.stdout

@@ -84,7 +84,7 @@ def test_requested_rollback_kills_the_workers_only_of_a_release_that_has_failed(
     assert (code, f"during the restore: broker (pid {healthy_worker})" in output) == (0, True), output
     assert host.job(V3, release(V3, worker="writes")).startswith("Upgrade True")
     host.machine.kill_main("broker.service")
-    code, output = host.keadm("rollback", "edge")
+    code, output = host.keadm("rollback", "edge", "--restore-data")
     assert (code, "killed workers of the failed release" in output) == (0, True), output
     assert (host.worker_of(V3), host.worker_of(V2), host.data()) == (None, healthy_worker, "rows")
 
@@ -166,9 +166,9 @@ def test_failed_release_is_not_waited_for_but_one_that_is_rolled_back_on_request
     assert outcome.startswith("RollBack True"), outcome
     assert "killed before it had stopped: broker after 1 s (upgrader.stopTimeout)" in outcome
     host.machine.path(DATA).write_text("later rows")
-    code, output = host.keadm("rollback", "edge", "--historical-version", V1)
+    code, output = host.keadm("rollback", "edge", "--historical-version", V1, "--restore-data")
     assert (code, "killed" in output, host.data()) == (0, False, "rows"), output
-    assert host.keadm("rollback", "edge", "--historical-version", V2)[0] == 0
+    assert host.keadm("rollback", "edge", "--historical-version", V2, "--restore-data")[0] == 0
     assert host.data() == f"saved by {V2}"
 
 

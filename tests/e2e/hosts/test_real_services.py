@@ -23,6 +23,7 @@ from tests.support.upgrader.delivery import ARCHITECTURE
 
 pytestmark = pytest.mark.timeout(1500)
 IMAGES = "/srv/images"
+ACKNOWLEDGED = "/root/acknowledged"
 ALWAYS = ("nginx", "valkey")
 
 
@@ -76,6 +77,18 @@ def publish(host, service, version, directory, *, is_installed=False):
     return release
 
 
+def assert_no_row_is_lost(host, service):
+    """Wait until the running version has taken rows, and compare all acknowledged ones with those that it has."""
+
+    def acknowledged():
+        return set(host.type(f"cat {ACKNOWLEDGED}").split())
+
+    count = len(acknowledged())
+    wait_until(lambda: len(acknowledged()) > count + 2, "more rows are stored", 60, seen=host.explain)
+    rows = acknowledged()
+    assert rows - set(host.type(service.list_rows).split()) == set()
+
+
 @pytest.mark.parametrize(
     "service",
     [
@@ -102,6 +115,8 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
         assert result in (entry.phase, entry.reason_code), f"{entry}\n{host.explain()}"
         eventually(service.version, version)
         eventually(service.read, "hello")
+        if service.add_row:
+            assert_no_row_is_lost(host, service)
         if service.warnings is not None and title != "bad":
             warnings = tuple(remark.code for remark in remarks_of(entry) if remark.warns)
             assert warnings == (service.warnings if title == "good" else ()), entry
@@ -124,6 +139,10 @@ def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_p
         example.write_text(target.read_text())
     assert target.read_text() == example.read_text(), evidence
     await_target(cluster, "edge-7", name)
+    if service.add_row:
+        script = f"row=0; while sleep 0.2; do row=$((row + 1)); {service.add_row} && echo $row >> {ACKNOWLEDGED}; done"
+        put(host.machine.path("/root/client"), script)
+        host.type(f"touch {ACKNOWLEDGED}; systemd-run sh /root/client")
     if advice := re.search(r"beehive image build .* --version (\S+)", evidence):
         publish(host, service, advice[1], tmp_path, is_installed=True)
 

@@ -118,7 +118,7 @@ def test_packages_return_with_todays_data_only_if_they_run_on_it(host):
     job(host, NEW)
     queue = put(host.machine.path(f"{DATA}/queue"), "migrated")
 
-    code, output = host.keadm("rollback", "edge", "--keep-data")
+    code, output = host.keadm("rollback", "edge")
     assert (code, host.state(), queue.read_text()) == (1, {NEW}, "migrated"), output
 
     put(queue, "today's")

@@ -447,7 +447,7 @@ def test_a_silent_node_times_out(fleet):
 
 
 @pytest.mark.exhaustive
-@covers("allowNotReady", "rollback.job", "rollback.nodeVersions")
+@covers("allowNotReady", "rollback.job", "rollback.nodeVersions", "rollback.restoreData")
 def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(fleet):
     fleet.create("first", nodeNames=["edge-2"])
     fleet.wait_for(SUCCESSFUL)
@@ -456,10 +456,10 @@ def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(flee
         fleet.create("second", version="v1.23.1", nodeNames=["edge-1", "edge-2"], concurrency=2, allowNotReady=True)
         fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
         fleet.registry.process.stop()  # a rollback downloads nothing
-        rollback = ("job", "rollback", "second", "--name", "back", "--yes", "-o", "json")
+        rollback = ("job", "rollback", "second", "--restore-data", "--name", "back", "--yes", "-o", "json")
         created = json.loads(command(*rollback, "--kubeconfig", str(fleet.server.kubeconfig)))
         fleet.track(created)
-        assert created["spec"]["rollback"] == {"job": "second", "nodeVersions": {"edge-2": NEW}}
+        assert created["spec"]["rollback"] == {"job": "second", "nodeVersions": {"edge-2": NEW}, "restoreData": True}
         fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
         assert fleet.versions() == [OLD, NEW]
     finally:
@@ -473,7 +473,7 @@ def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(flee
 def test_rollback_that_keeps_the_data_returns_the_program(fleet):
     fleet.create("forward")
     fleet.wait_for(SUCCESSFUL)
-    rollback = ("job", "rollback", "forward", "--keep-data", "--name", "keeping", "--yes", "-o", "json")
+    rollback = ("job", "rollback", "forward", "--name", "keeping", "--yes", "-o", "json")
     fleet.track(json.loads(command(*rollback, "--kubeconfig", str(fleet.server.kubeconfig))))
     fleet.wait_for(SUCCESSFUL)
     assert fleet.versions()[0] == OLD

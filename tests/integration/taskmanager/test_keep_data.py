@@ -63,9 +63,28 @@ def test_job_keeps_the_data_also_with_the_previous_releases_agent(start_fleet, t
     fleet.apply_job("up", NEW, concurrency=2, failureTolerate="1")
     assert fleet.outcome("up") == [SUCCESSFUL] * 2
     serve_for_hours(current, older)
-    fleet.operate(TODAY, "job", "rollback", "up", "--keep-data", "--name", "back", "--yes")
+    fleet.operate(TODAY, "job", "rollback", "up", "--name", "back", "--yes")
     assert fleet.outcome("back") == [SUCCESSFUL] * 2
-    assert state(current) == state(older) == (OLD, "today's", True)
+    assert state(current)[:2] == state(older)[:2] == (OLD, "today's")
+
+    fleet.operate(TODAY, "job", "rollback", "up", "--restore-data", "--name", "data", "--yes")
+    assert fleet.outcome("data") == [SUCCESSFUL, ("Skipped", "AgentTooOld")]
+    assert state(current)[1] != "today's" == state(older)[1]
+
+
+@pytest.mark.exhaustive
+def test_command_keeps_the_data_under_the_previous_releases_cloud(start_fleet, tmp_path_factory):
+    previous = Released(PREVIOUS, tmp_path_factory.mktemp("previous")).beehive
+    fleet = start_fleet(previous, previous)
+    host = fleet.add_host("older", previous)
+    fleet.apply_job("up", NEW)
+    assert fleet.outcome("up") == [SUCCESSFUL]
+    serve_for_hours(host)
+
+    fleet.operate(TODAY, "job", "rollback", "up", "--name", "back", "--yes")
+
+    assert fleet.outcome("back") == [SUCCESSFUL]
+    assert state(host) == (OLD, "today's", True)
 
 
 @pytest.mark.exhaustive

@@ -60,6 +60,9 @@ class RealService:
     store: str = "true"
     read: str
     """A script that prints `hello`."""
+    add_row: str = ""
+    """A script that stores the number $row, and fails unless the service has acknowledged that."""
+    list_rows: str = ""
     version: str
     """A script that prints the version, from the running service if that shows it."""
     refusal: str = "RolledBack"
@@ -257,6 +260,8 @@ SERVICES = (
         data="/var/lib/pgsql/data",
         store=f"{_PSQL} \"create table greetings as select 'hello'\"",
         read=f"{_PSQL} 'table greetings'",
+        add_row=f'{_PSQL} "create table if not exists rows (number int); insert into rows values ($row)"',
+        list_rows=f"cd /; {_PSQL} 'table rows'",
         version=f"{_PSQL} 'show server_version'",
     ),
     RealService(
@@ -327,6 +332,8 @@ SERVICES = (
         data="/var/lib/valkey",
         store=f"{_VALKEY} set greeting hello",
         read=f"{_VALKEY} get greeting",
+        add_row=f"{_VALKEY} sadd rows $row | grep -qx 1",
+        list_rows=f"{_VALKEY} smembers rows",
         version=f"{_VALKEY} info server | grep -F valkey_version:$({_VALKEY} --version | cut -d' ' -f2)",
     ),
 )

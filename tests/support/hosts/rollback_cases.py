@@ -196,7 +196,7 @@ class RollbackCase:
             assert code == 0, output
             host.shell(f"systemctl stop broker\n{script}" if self.is_incomplete else script)
             self._configure()
-            code, output = host.keadm("rollback", "edge", "--historical-version", OLD)
+            code, output = host.keadm("rollback", "edge", "--historical-version", OLD, "--restore-data")
             assert (code == 0) != self.is_incomplete, f"exit code {code}: {output}"
         else:
             put(host.machine.path(f"{_CONTROL}/release"), script)
