@@ -55,7 +55,7 @@ from modules.upgrader.attempt.kind import Outcome, Step, Task, step_done
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import UNINSTALL, current_holder
-from modules.upgrader.kinds.table import row_for
+from modules.upgrader.kinds.table import check_edits, row_for
 from modules.upgrader.staging import hub_mirror
 from modules.upgrader.staging.logins import LoginStore
 from modules.upgrader.targets import NoSuchTargetError, name_of
@@ -340,7 +340,7 @@ class Upgrader:
         else:
             host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
         return StepRunner(
-            Step(host, task, endpoint.publish, self._environment.now, self._downloaded),
+            Step(host, task, endpoint.publish, self._environment.now, self._downloaded, check_edits),
             hosts.installed,
             self._invalid,
             self._own,

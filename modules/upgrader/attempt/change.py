@@ -19,6 +19,8 @@ class Point(enum.Enum):
 
     INTERRUPTED = enum.auto()
     """keadm resumes after an interrupted `apply`, which may have left processes. RejectedError forces a rollback."""
+    PREPARED = enum.auto()
+    """`prepare` has ended, and no hook has run yet."""
     BEFORE_STOP = enum.auto()
     """The hooks have run, and the record says whether the service is healthy."""
     STOPPED = enum.auto()

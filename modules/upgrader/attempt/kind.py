@@ -67,6 +67,8 @@ class Step(Struct, frozen=True):
     publish: Callable[[ConfirmationGiven | StepProgress], None]
     now: Callable[[], float] = time.time
     downloaded: Counter[str] | None = None
+    check_edits: Callable[[Host, str, str | None], list[str]] = lambda _host, _version, _asker: []
+    """`check_edits` of `kinds/table.py`. The kinds that install a version cannot import it."""
 
     @property
     def key(self) -> str:

@@ -258,6 +258,7 @@ class ServiceWorkflow(Part):
         is_requested_rollback = plan.is_rollback
         was_running = self.host.current_or_none().running
         self.change.prepare()
+        self._run_steps(Point.PREPARED)
         order_recovery(self.host)
 
         # Find out which probes pass now. Only those are required of the version that is started later.

@@ -37,7 +37,7 @@ from modules.upgrader.host.system.package_database import installed_builds
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import finish_interrupted, run_request
 from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
-from modules.upgrader.kinds.table import installer_of, kind_of
+from modules.upgrader.kinds.table import check_edits, installer_of, kind_of
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.staging import further_images, published, stager
 from modules.upgrader.versions import datastore, planning
@@ -107,6 +107,7 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             preview = preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
             if not arguments.for_restore:
                 check_way_back(host, backup_to_restore, keeps_data=keeps_data, is_automatic=False)
+                check_edits(host, plan.backup, attempt_key(plan.uid, plan.attempt))
             for warning in preview.of_services:
                 print(f"Warning: {warning}.", file=sys.stderr)
         except BeehiveError as error:

@@ -101,15 +101,19 @@ def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[l
 
 def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
+    from modules.upgrader.kinds.configuration.hand_edits import check_edits  # noqa: PLC0415 - kinds load on demand
+
     _check_free(host)
     saved = load_backup(host.layout, to)
     edgecore_start.check_rollback(host, to)
     preview = preview_rollback(host, saved, Occasion.of_request(keeps_data=keeps_data))
+    edits = check_edits(host, to, "")
     differences = _describe_differences(host, saved, preview)
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {differences}")
     installed = host.installed_or_none()
     before = [
         *_warnings(*check_way_back(host, saved, keeps_data=keeps_data, is_automatic=False), *preview.warnings),
+        *_warnings(*edits.warnings()),
         *_describe_interrupted(host),
         *_describe_hooks(host, BEFORE_STOP, to),
         stop,
@@ -118,6 +122,7 @@ def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
         *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
         *(["leave `database` and `files` as they are"] if keeps_data else []),
         *_describe_later_settings(host, to, installed),
+        *(f"keep the edits in {shown(path)}, if {to} works with them" for path in edits.kept),
         *_describe_reboot(host),
         start,
         *_describe_hooks(host, AFTER_ROLLBACK, to),

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from beehive.api.objects.kind_specs import Work
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.change import Point, Restorer
+from modules.upgrader.attempt.change import ExtraSteps, Point, Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Kind
 from modules.upgrader.attempt.record import Goal, all_records
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.presets import EDGECORE, preset_of
 
@@ -114,10 +115,17 @@ def workflow_of(attempt: Attempt) -> Workflow:
         from modules.upgrader.kinds.configuration.later_settings import LaterSettings
 
         restorer = LaterSettings(attempt)
+    steps: ExtraSteps = []
+    if plan.changes_program and (layout.config or layout.config_patterns):
+        from modules.upgrader.kinds.configuration.hand_edits import HandEdits
+
+        restorer = HandEdits(attempt, restorer)
+        steps += restorer.extra_steps
+    if plan.changes_program and preset_of(attempt.host.config.target) == EDGECORE:
+        steps.append((Point.VERIFIED, lambda: _put_back_dropped_values(attempt)))
     workflow = kind_of(layout, plan).workflow(attempt, restorer)
-    changes_edgecore = plan.changes_program and preset_of(attempt.host.config.target) == EDGECORE
-    if changes_edgecore and isinstance(workflow, ServiceWorkflow):
-        workflow.change.extra_steps.append((Point.VERIFIED, lambda: _put_back_dropped_values(attempt)))
+    if isinstance(workflow, ServiceWorkflow):
+        workflow.change.extra_steps += steps
     return workflow
 
 
@@ -125,6 +133,13 @@ def _put_back_dropped_values(attempt: Attempt) -> None:
     from modules.upgrader.kinds.configuration.dropped_values import put_back
 
     put_back(attempt)
+
+
+def check_edits(host: Host, version: str, asker: str | None) -> list[str]:
+    """Check what a rollback does to edited settings, as `hand_edits.check_edits` does, and return the warnings."""
+    from modules.upgrader.kinds.configuration import hand_edits
+
+    return hand_edits.check_edits(host, version, asker).warnings()
 
 
 def installer_of(layout: Layout) -> "Installer":

@@ -308,7 +308,7 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
         changes |= differences.paths()
     if planner.refusals and host.is_healthy():
         raise RejectedError(describe_refusals(planner.refusals))
-    remarks = [*filter(None, [planner.rewound]), *planner.remarks(), *planner.trees.remarks(backup.version)]
+    remarks = [*planner.remarks(), *planner.trees.remarks(backup.version)]
     causes = [str(RemarkCode.WILL_BE_REFUSED.of([refusal.problem])) for refusal in planner.refusals.values()]
     databases = [] if keeps_data else planner.databases()
     of_services = _check_other_services(host)

@@ -259,7 +259,9 @@ def _check_backup(step: Step) -> list[str]:
     preview = preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data))
     origin = step.task.spec.origin
     is_automatic = origin is not None and not origin.undone
-    return [*check_way_back(step.host, backup, keeps_data=keeps_data, is_automatic=is_automatic), *preview.warnings]
+    of_data = check_way_back(step.host, backup, keeps_data=keeps_data, is_automatic=is_automatic)
+    of_edits = step.check_edits(step.host, step.version, None if is_automatic else step.key)
+    return [*of_data, *of_edits, *preview.warnings]
 
 
 def _check_paths(step: Step) -> list[Remark]:

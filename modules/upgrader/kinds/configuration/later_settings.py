@@ -32,7 +32,7 @@ from modules.upgrader.kinds.configuration.planning import load_edit, save_copy
 from modules.upgrader.kinds.configuration.schema import show
 
 _FOUND = "found"
-_WITH = "with"
+WITH = "with"
 _WITHOUT = "without"
 """The names of a file's copies: as it was found, and as restored with and without the later fields."""
 
@@ -71,7 +71,7 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
             kept = editing.carry_over(current, without, [edit for _, edit in updates])
             if changes := editing.differences(Edit(without, kept)):
                 file = LaterFile(location, tuple(show(change.keys) for change in changes))
-                yield file, {_FOUND: current, _WITH: kept, _WITHOUT: without}
+                yield file, {_FOUND: current, WITH: kept, _WITHOUT: without}
 
 
 def _came_after_backup(running: str, restored: str, leaving: str) -> bool:
@@ -114,9 +114,9 @@ class LaterSettings(Part, Restorer):
         elif section.later_fields_undone or self.record.fallback:
             name = _WITHOUT
         else:
-            name = _WITH
+            name = WITH
         for number, file in enumerate(section.later_files):
-            if name == _WITH or file.location.is_drop_in:  # Otherwise the restored file is right.
+            if name == WITH or file.location.is_drop_in:  # Otherwise the restored file is right.
                 install(self.files, self.layout.config_copy(self.attempt.key, f"{name}-{number}"), file.location)
         self._note(name, [field for file in section.later_files for field in file.fields])
 
@@ -141,7 +141,7 @@ class LaterSettings(Part, Restorer):
         self.record = self.record.with_remarks(replacing=ON_SETTINGS)
         if name == _WITHOUT:
             self.remark(RemarkCode.SETTINGS_UNDONE, fields)
-        elif name == _WITH:
+        elif name == WITH:
             ignored = [field for field in fields if not is_known_to(self.host, version, field)]
             self.remark(RemarkCode.SETTINGS_IGNORED, ignored, version)
             self.remark(RemarkCode.SETTINGS_KEPT, fields)
