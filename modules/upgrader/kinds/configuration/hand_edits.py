@@ -191,8 +191,8 @@ def check_edits(host: Host, version: str, asker: str | None) -> Edits:
         return edits
     first, *others = edits.colliding
     raise RejectedError(
-        f"{shown(first)}{f' and {len(others)} more' if others else ''} was edited where the upgrade had changed it, "
-        "so the edit cannot be kept; ask for the rollback a second time to go back without it and keep a copy"
+        f"An edit of {shown(first)}{f' and {len(others)} more' if others else ''} collides with the upgrade's; "
+        "roll back a second time to drop it and keep a copy"
     )
 
 

@@ -3,6 +3,7 @@
 import itertools
 import stat
 
+import anyio.to_thread
 import pytest
 from msgspec.structs import replace
 
@@ -183,8 +184,8 @@ def test_host_without_a_snapshot_goes_back_and_names_what_it_replaces(tmp_path):
     assert (host.layout.config.read_text(), named(host, RemarkCode.REWOUND)) == (OLD, [CONF])
 
 
-@pytest.mark.parametrize("way", [[FIRST], [SECOND, FIRST], [FIRST, FIRST]])
-def test_edits_between_several_upgrades_are_kept(tmp_path, way):
+@pytest.mark.parametrize(("way", "number"), [([FIRST], 1), ([SECOND], 2), ([FIRST, FIRST], 1)])
+def test_edits_between_several_upgrades_are_kept(tmp_path, way, number):
     host = upgraded(tmp_path)
     put(host.layout.config, "format=2\nname=b\nport=1\n")
     upgrade(host, THIRD, "format=3\nname=b\nport=1\n")
@@ -193,7 +194,7 @@ def test_edits_between_several_upgrades_are_kept(tmp_path, way):
     for version in way:  # A second rollback to one version restores its data.
         host.roll_back(version, keeps_data=version != host.installed())
 
-    assert (host.memory.running, host.layout.config.read_text()) == (FIRST, "format=1\nname=b\nport=2\n")
+    assert (host.memory.running, host.layout.config.read_text()) == (way[-1], f"format={number}\nname=b\nport=2\n")
 
 
 @pytest.mark.parametrize(
@@ -257,7 +258,7 @@ def test_command_line_refuses_once_and_then_names_the_copy(edge, capsys):
 
     assert keadm(host, "rollback", "edge", "--dry-run") == 1
     assert keadm(host, "rollback", "edge") == 1
-    assert "ask for the rollback a second time" in capsys.readouterr().err
+    assert "roll back a second time" in capsys.readouterr().err
     assert host.starts() == [edge_host.OLD, edge_host.NEW]
     assert keadm(host, "rollback", "edge") == 0
 
@@ -268,7 +269,7 @@ def test_command_line_refuses_once_and_then_names_the_copy(edge, capsys):
 
 
 async def test_check_refuses_one_job_however_often_it_asks_and_lets_the_next_go_back(edge):
-    host = edgecore_with_edits(edge)
+    host = await anyio.to_thread.run_sync(edgecore_with_edits, edge)
     spec = {"version": edge_host.OLD, "rollback_keeping_data": True}
 
     async with alone(upgrader(host)) as peers:
@@ -282,7 +283,8 @@ async def test_check_refuses_one_job_however_often_it_asks_and_lets_the_next_go_
     assert (host.runs(), host.layout.config.read_text()) == (edge_host.OLD, "a: 1\nb: 2\n")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
 def test_keadm_may_be_killed_at_any_step(tmp_path):
     for step in itertools.count():
         host = upgraded(tmp_path / str(step))
