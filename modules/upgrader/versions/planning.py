@@ -76,8 +76,9 @@ def record_for(host: Host, request: AttemptRequest) -> Record:
     backup_version = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, backup_version, job=request.job, attempt=request.attempt)
-    # An `undo` without a record has no backup that is known to be from just before the new version.
-    plan = replace(plan, keeps_data=request.keeps_data if request.from_backup else may_have_data(host))
+    # A job's `undo` without a record has no backup that is known to be from just before the new version.
+    is_requested = request.from_backup or not request.job
+    plan = replace(plan, keeps_data=request.keeps_data if is_requested else may_have_data(host))
     operation = Operation.ROLLBACK_JOB if request.from_backup else Operation.ROLLBACK
     return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
 

@@ -85,6 +85,16 @@ def test_attempt_without_its_own_backup_keeps_the_data(tmp_path):
     assert (result.to_version, host.memory.running, (tmp_path / QUEUE).read_text()) == (FIRST, FIRST, "new")
 
 
+@pytest.mark.parametrize(("job", "data"), [("", "old"), ("north", "new")], ids=["a person's command", "a job's undo"])
+def test_request_without_a_record_restores_the_data_only_for_a_person(tmp_path, job, data):
+    host = upgraded(tmp_path)
+    plan = planning.rollback(host, uuid.uuid4().hex, SECOND, FIRST, job=job)
+
+    assert run_request(host, request_of(plan, host.config)).ok
+
+    assert (host.memory.running, (tmp_path / QUEUE).read_text()) == (FIRST, data)
+
+
 def test_files_of_a_preset_are_settings_and_further_ones_are_data(tmp_path):
     put(tmp_path / FLAGS, "--old")
     put(tmp_path / "srv/state", "old")
