@@ -183,7 +183,7 @@ async def test_edgecore_receives_only_one_check_per_attempt(tmp_path: Path) -> N
                 "source": "taskmanager", "group": "taskmanager", "operation": "Check",
                 "resource": "operations.kubeedge.io/v1alpha2/nodeupgradejob/job-1/node/edge-a",
             }  # fmt: skip
-        await until(lambda: cloud.counted("kept_from_legacy") == 6, "the rest is kept from it")
+        await until(lambda: cloud.counted("kept_from_legacy") == 5, "the rest is kept from it")
 
         names = ("check_ok", "waitingconfirmation_ok", "backup_ok", "upgrade_ok_final")
         for name in names:
