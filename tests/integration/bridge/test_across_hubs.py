@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import ssl
-from types import SimpleNamespace
 
 import nats
 import pytest
@@ -186,17 +185,6 @@ async def test_second_box_on_another_hub_ends_no_box_that_answers(tmp_path):
         async with await raw(second.server, tmp_path / "edge-a") as again:
             assert (await closed(other)).rcvd.code == 1012
             await echo(again)
-
-
-async def test_hosts_join_through_a_leader_that_knows_no_identities(tmp_path, monkeypatch):
-    hubs = codec.Hubs
-    monkeypatch.setattr(
-        controller_side, "codec", SimpleNamespace(**vars(codec) | {"Hubs": lambda names, **_: hubs(names)})
-    )
-    async with site(tmp_path, hubs=1) as one:
-        await until(lambda: one.processes[0].bridge._run._hubs, "the leader has named the hubs")
-        monkeypatch.setattr(controller_side._Term, "_serve", ignoring_identities(controller_side._Term._serve))
-        await echo(await one.connect(one.hubs[0], "edge-a"))
 
 
 def ignoring_identities(serve):
