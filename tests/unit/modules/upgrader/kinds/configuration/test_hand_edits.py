@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from beehive.api.nodes.installed_release import Installation
 from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt
@@ -133,7 +134,7 @@ def test_colliding_edit_refuses_a_person_once_and_before_the_stop(tmp_path):
     with pytest.raises(RejectedError, match="a second time"):
         dry_run.rollback(host, FIRST, keeps_data=True)
 
-    refused = host.roll_back(keeps_data=True)
+    refused = host.roll_back(keeps_data=True, operation=Operation.ROLLBACK_JOB)
     starts = list(host.memory.starts)
     host.roll_back(keeps_data=True)
 
