@@ -55,7 +55,7 @@ def _explain_fallback(record: Record, fallback: Fallback) -> str:
 def _explain_failure(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
     advice = _advice(installed, running, repair or rollback_command(record.plan.backup, record.target))
-    upgrade_error = sanitised(record.reason)
+    upgrade_error = "" if record.reason == record.rollback_error else sanitised(record.reason)
     rollback_error = sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if upgrade_error else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)

@@ -255,6 +255,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         _run_hook(arguments.pre_run)  # The hook may be what makes the program's directory writable.
         preflight.check_replaceable(host)
         restorable.check_paths(host)
+        restorable.check_database_exists(host)
         prune_staged(host, installed, version)
         digest = asyncio.run(_stage(host, version, *source))
         digest = installer.fetch_by_hand(host, installed, version, digest)

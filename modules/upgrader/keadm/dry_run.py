@@ -55,6 +55,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     restorable.check_paths(host)
+    restorable.check_database_exists(host)
     edgecore_start.check_installed(host)
     staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))

@@ -31,6 +31,7 @@ from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directori
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.program.recorded import record_version
+from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import check_left_out, load_extracted
 from modules.upgrader.versions import way_back
@@ -93,6 +94,7 @@ class Backups(Part):
         preflight.check_replaceable(self.host)
         self.remark(RemarkCode.START_UNCHECKED, edgecore_start.check_upgrade(self.host, plan.to_version, plan.tool))
         restorable.check_paths(self.host)
+        restorable.check_database_exists(self.host)
         restorable.check_left_behind(self.host, plan.to_version)
         if is_builtin(plan):
             restorable.check_room(self.host, plan.to_version)
@@ -133,8 +135,12 @@ class Backups(Part):
     def prepare_rollback(self) -> None:
         """Begin the backup of the version that a requested rollback replaces."""
         if same(self.host.installed_or_none(), self.plan.from_version):
-            with contextlib.suppress(BeehiveError, OSError):  # It is tried again after the stop.
+            try:
                 self._writer = self._begin_replaced()
+            except (BeehiveError, OSError) as error:  # Unless that refuses the rollback, it is tried after the stop.
+                is_for_room = isinstance(error, OSError) and is_full(error)
+                if self.plan.keeps_data and not is_for_room and self.host.is_healthy():
+                    raise way_back.cannot_keep_data(describe_error(error)) from error
         else:  # The installed binary is broken and cannot be a fallback.
             self.record = replace(self.record, kept=False)
 

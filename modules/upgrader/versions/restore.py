@@ -79,16 +79,13 @@ class Restore(Part):
         return bool(is_unmarked) or backup.attempt == self.attempt.key or backup.paths is None
 
     def _rewind_for_fallback(self, first: Plan) -> None:
-        """Give a fallback the data that the first restore has left, since the versions tried so far may have harmed
-        it."""
+        """Give a fallback the data of the first backup, since the versions that were tried may have harmed it."""
         path = first_backup(self.layout, first)
-        is_requested = first.is_rollback and not is_reverted(first)
-        if self.record.section(VersionSection).saved == RUNNING or not (
-            is_requested or self._is_own(read_manifest(path))
-        ):
+        backup = read_manifest(path)  # Its data may be intact even if its program or its settings are damaged.
+        is_wanted = (first.is_rollback and not is_reverted(first)) or self._is_own(backup)
+        if backup is None or not is_wanted or self.record.section(VersionSection).saved == RUNNING:
             return
-        with contextlib.suppress(RejectedError):  # Without that backup, the data stays as it is.
-            backup = load_backup(self.layout, first.backup, path, whole=False)
+        with contextlib.suppress(RejectedError):  # If it is not, the data stays as it is.
             planner = RestorePlanner(self.host, path, backup, Occasion.FAILURE, Path("/proc/self"), self._outgoing)
             self._apply(planner.data_differences())
 

@@ -286,6 +286,7 @@ async def _stage(step: Step, version: str) -> CheckFailure | None:
     spec = step.task.spec
     await anyio.to_thread.run_sync(preflight.check_replaceable, host)
     await anyio.to_thread.run_sync(restorable.check_paths, host)
+    await anyio.to_thread.run_sync(restorable.check_database_exists, host)
     check_signable(host, spec.upgrade_tool, spec.image)
     download = Download(host, spec.timeout_seconds, step.report, step.downloaded)
     if requests.needs_image(host, spec):

@@ -31,6 +31,12 @@ CODE_SUFFIXES = (
     *(".jar", ".beam", ".dll", ".so"),
 )
 _LOADED_SUFFIXES = (*CODE_SUFFIXES, ".class", ".ez", ".node", ".pyc", ".ts", ".war", ".wasm", ".whl")
+_SETTINGS = re.compile(
+    r"(?:^|/)(?:conf|config|etc|settings)(?:\.d)?/"
+    r"|(?:^|/)(?:config|configuration|settings|appsettings|application)\.\w+$"
+    r"|\.(?:cfg|conf|env|htaccess|htpasswd|ini)$"
+    r"|^(?!pyproject\.|pnpm-)[^/]+\.(?:properties|toml|ya?ml)$"
+)
 _LIBRARY = re.compile(r"(?:^|/)(?:node_modules|site-packages)/|\.so\.[0-9]")
 _SECOND_NS = 1_000_000_000
 _TICK_NS = 20_000_000
@@ -75,6 +81,11 @@ def is_code(name: str, place: str) -> bool:
     if name.endswith(_LOADED_SUFFIXES) or _LIBRARY.search(name):
         return True
     return _read_head(place, needs_mode=0o111).startswith((b"#!", b"\x7fELF"))
+
+
+def looks_like_settings(path: str) -> bool:
+    """Return whether the name of a file in an application, or that of a directory above it, is usual for settings."""
+    return bool(_SETTINGS.search(path))
 
 
 def only_looks_like_code(name: str, place: str) -> bool:

@@ -11,7 +11,15 @@ from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.host.application import records
-from modules.upgrader.host.application.contents import CACHE, CODE_SUFFIXES, DIRECTORY, LINK, stamp_of, status_of
+from modules.upgrader.host.application.contents import (
+    CACHE,
+    CODE_SUFFIXES,
+    DIRECTORY,
+    LINK,
+    looks_like_settings,
+    stamp_of,
+    status_of,
+)
 from modules.upgrader.host.application.dependencies import Dependencies
 from modules.upgrader.host.application.environments import describes_host, is_bookkeeping, is_written_by_installer
 from modules.upgrader.host.application.libraries import PNPM_STATE, find_packages
@@ -79,8 +87,9 @@ class Survey:
         self.edited: list[str] = []
         """The release's files that the user has edited, and that stay."""
         self.withheld: set[str] = set()
-        """The release's entries that are not installed, because the user has deleted and excluded them."""
+        """The release's entries that are not installed, because the user has deleted or excluded them."""
         self._put_back: list[str] = []
+        self._still_deleted: set[str] = set()
         self._dependencies = Dependencies(self.tree, self.new, self._old.contents, self._packages)
         self._differing: dict[str, str] = {}
         """The files of dependencies that are not as recorded, each with its package."""
@@ -116,7 +125,7 @@ class Survey:
         overwritten = [path for path in self.overwritten if path not in self._differing]
         return {
             RemarkCode.FOUND_KEPT if is_found else RemarkCode.KEPT_IN_DIRECTORY: self._own,
-            RemarkCode.EDITS_KEPT: [path for path in self.edited if path not in edited_code],
+            RemarkCode.EDITS_KEPT: sorted({*self.edited, *self._still_deleted} - edited_code),
             RemarkCode.KEPT_OUT: [*self._kept_out, *edited_code],
             RemarkCode.PUT_BACK: self._put_back,
             RemarkCode.PERMISSIONS_LOST: self._permissions_lost,
@@ -131,7 +140,7 @@ class Survey:
         contents.update({path: self._old.contents[path] for path in self._kept_out if path in self._old.contents})
         for path in self._never_installed:  # Otherwise the next upgrade would take it for deleted.
             del contents[path]
-        return TreeRecord(contents, kept=[*self.edited, *self._covering, *self._of_host])
+        return TreeRecord(contents, kept=[*self.edited, *sorted(self._still_deleted), *self._covering, *self._of_host])
 
     def shared_directories(self) -> list[str]:
         """Return the installed directories that the release has too, with the top."""
@@ -301,6 +310,9 @@ class Survey:
         if self._old.is_found:
             if tree.only or (is_program and not self._may_be_edited(path)):  # The target says whose these are.
                 return True
+            if not is_program and looks_like_settings(path) and not tree.is_code(path):
+                self.edited.append(path)
+                return False
             problem = _MAY_BE_DATA if is_database(tree.at(path)) else None
         elif self._is_repair and (is_program or tree.is_code(path)):
             problem = None
@@ -357,6 +369,19 @@ class Survey:
         self.found.kept += sorted({_outermost(path, deleted) for path in deleted})
         for path in absent & self.new.keys():
             self._note_absent(path, deleted)
+        self._keep_deletions(absent)
+
+    def _keep_deletions(self, absent: set[str]) -> None:
+        """Leave out what the user has deleted, as dpkg does for a conffile. A repair of the version puts it back."""
+        tree = self.tree
+        if self._is_repair or tree.only:
+            return
+        needed = {
+            path for path in self._put_back if path == tree.program or tree.holds_named(path) or tree.is_named(path)
+        }
+        self._still_deleted = set(self._put_back) - needed
+        self._put_back = sorted(needed)
+        self.withheld |= {path for path in absent & self.new.keys() if is_within(path, self._still_deleted)}
 
     def _stays_away(self, path: str) -> bool:
         """Return whether an absent entry is excluded. A pattern or a directory covers only what has been deleted."""

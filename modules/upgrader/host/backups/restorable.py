@@ -91,6 +91,26 @@ def check_paths(host: Host) -> None:
         ) from error
 
 
+def check_database_exists(host: Host) -> None:
+    """Refuse to upgrade a running service whose `database` is nowhere near a file, because its data gets no backup.
+
+    A database that the service has yet to create is missing from a directory of the service's own.
+    """
+    named = dict(covered.chosen_paths(host.config.target)).get(covered.DATABASE)
+    if not named:
+        return
+    disk = _disk(host)
+    path = disk.real(named)
+    directory = str(Path(path).parent)
+    if disk.stat(path) or (disk.stat(directory) and directory not in SYSTEM_DIRECTORIES):
+        return
+    if host.status().active:
+        raise RejectedError(
+            f"{named} in {host.layout.setting}.database does not exist, although the service runs",
+            "correct it, or create its directory if the service has stored nothing yet",
+        )
+
+
 def _check_link(host: Host, disk: Disk, link: str) -> None:
     """Raise RejectedError if the target's `link` is no symlink to a directory, or has a mount below it."""
     *links, tree = disk.chain(link, set())

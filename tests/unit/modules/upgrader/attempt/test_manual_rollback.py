@@ -120,7 +120,7 @@ def test_same_version_rollback_prints_where_the_data_was_saved(
     assert keadm(host, "backup", "edge") == 0
     assert host.layout.database
     host.layout.database.write_text("8")
-    back = ("rollback", "edge", "--historical-version", OLD)
+    back = ("rollback", "edge", "--historical-version", OLD, "--restore-data")
     assert keadm(host, *back, "--dry-run") == 0
     assert f"save {OLD}: 0.0 MB to {host.layout.replaced}" in capsys.readouterr().out
     assert keadm(host, *back) == 0
@@ -153,12 +153,11 @@ def test_rollback_that_cannot_write_changes_nothing(tmp_path, monkeypatch, name,
     assert os.strerror(code) in result.reason
 
 
-def test_lack_of_space_for_the_replaced_version_does_not_block_a_rollback(tmp_path, monkeypatch):
+def test_lack_of_space_for_the_replaced_version_cancels_a_restore_of_the_data(tmp_path, monkeypatch):
     host = upgraded(tmp_path)
     fail_copies(host, monkeypatch, "edgecore", errno.ENOSPC)
-    assert rolled_back(host).ok
-    assert there(host) == (OLD, OLD, "data of the owner")
-    assert (host.layout.aside / "rollback-1/var/lib/kubeedge/edgecore.db").read_text() == MONTHS
+    assert "needs a backup of today's data, but the disk is full" in rolled_back(host).reason
+    assert there(host) == (NEW, NEW, MONTHS)
 
 
 @pytest.mark.parametrize("broken", ["", "v9.9.9 another's"])

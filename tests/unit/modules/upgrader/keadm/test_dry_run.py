@@ -71,6 +71,8 @@ def test_backup_and_rollback_steps_are_listed(edge: Make, capsys: pytest.Capture
     host.layout.config.write_text("edited\n")
     capsys.readouterr()
     assert rehearse(host, "rollback", "edge") == 0
+    assert "edgecore.db" not in capsys.readouterr().out
+    assert rehearse(host, "rollback", "edge", "--restore-data") == 0
     output = capsys.readouterr().out
     origins = "/usr/local/bin/edgecore, /etc/kubeedge/config/edgecore.yaml, /var/lib/kubeedge/edgecore.db"
     assert f"restore from {host.layout.backup(OLD)}: {origins}" in output

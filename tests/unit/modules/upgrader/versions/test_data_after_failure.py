@@ -52,7 +52,7 @@ def typed(host: MemoryHost, failed: AttemptResult) -> AttemptResult | None:
         host.services.stop(host.service)
         host.services.start(host.service)
         return None
-    assert words == ["beehive", "keadm", "rollback", "edge", "--historical-version", OLD]
+    assert words == ["beehive", "keadm", "rollback", "edge", "--historical-version", OLD, "--restore-data"]
     return rolled_back(host)
 
 

@@ -7,7 +7,7 @@ import uuid
 import pytest
 from msgspec.structs import replace
 
-from beehive.errors import RejectedError
+from beehive.api.nodes.installed_release import Installation
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.request import read_request, request_of, write_request
 from modules.upgrader.host.backups.backup import read_manifest
@@ -133,14 +133,13 @@ def test_older_backup_is_never_restored_even_if_neither_version_runs(tmp_path):
     assert (host.installed(), contents(tmp_path, OF_DATA)) == (THIRD, {"newest"})
 
 
-@pytest.mark.parametrize("obstacle", ["no space", "damaged database", "no version"])
+@pytest.mark.parametrize("obstacle", ["no space for onFailure", "damaged database", "no version"])
 def test_rollback_is_refused_before_the_stop_without_a_way_back(tmp_path, monkeypatch, obstacle):
     host = upgraded(tmp_path, database=f"{DATA}/queue", config=CONFIG)
     plan = plan_keeping_data(host)
-    if obstacle == "no space":
+    if obstacle == "no space for onFailure":
         monkeypatch.setattr(way_back, "disk_free", lambda _: 0)
-        with pytest.raises(RejectedError, match="MB more free space"):
-            dry_run.rollback(host, FIRST, keeps_data=True)
+        plan = replace(plan, origin=Installation(rollout="north", rollback=True))
     elif obstacle == "no version":
         monkeypatch.setattr(host, "installed_or_none", lambda: "")
     else:

@@ -100,8 +100,8 @@ def test_rollback_that_does_not_come_up_is_followed_by_the_last_healthy_backup(t
     result = run_attempt(host, host.plan())
     assert (result.code, result.from_version, result.to_version) == ("RolledBack", OLD, OLDER)
     assert result.reason.startswith(f"{NEW} exited with code 1")
-    assert result.reason.endswith(f"restored the last healthy backup, {OLDER}, with its data")
-    assert (host.memory.running, host.layout.database.read_text()) == (OLDER, "older data")
+    assert result.reason.endswith(f"restored the last healthy backup, {OLDER}, and kept the data")
+    assert (host.memory.running, host.layout.database.read_text()) == (OLDER, "newer data")
     assert (host.layout.backup(OLD) / "edgecore.db").read_text() == "newer data", "the newer data are not lost"
     assert fault == "damaged backup" or points(host) == [OLDER]
 

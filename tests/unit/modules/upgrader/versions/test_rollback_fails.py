@@ -73,7 +73,7 @@ def test_intact_backup_is_suggested(
     error_message = str(host.report()["errorMessage"])
     assert "rollback failed: No space left on device" in error_message
     assert error_message.endswith(
-        f"runs: nothing; on disk: {NEW}; to fix: beehive keadm rollback edge --historical-version {OLD}"
+        f"runs: nothing; on disk: {NEW}; to fix: beehive keadm rollback edge --historical-version {OLD} --restore-data"
     )
     assert host.layout.database
     assert host.layout.database.read_text() == "9\n"

@@ -89,11 +89,22 @@ def test_replaced_files_of_two_rollbacks_are_kept(tmp_path, data):
 
 
 def test_path_that_does_not_exist_is_named(tmp_path, data):
-    host = Broker(tmp_path, database="/var/lib/borker", files=("/etc/broker/*.conf", f"{DATA}/*"))
-    warning = "not found, so not backed up: /var/lib/borker (database), /etc/broker/*.conf (files)"
+    host = Broker(tmp_path, database=f"{DATA}/later.db", files=("/etc/broker/*.conf", f"{DATA}/*"))
+    warning = f"not found, so not backed up: {DATA}/later.db (database), /etc/broker/*.conf (files)"
     assert f"warning: {warning}" in dry_run.backup(host)
     crash(host, lambda: None)
     assert notes(host) == [warning]
+
+
+@pytest.mark.parametrize("database", ["/var/lib/borker", "/var/lib/borker/queue.db"])
+def test_mistyped_database_refuses_the_upgrade_of_a_running_service_only(tmp_path, data, database):
+    host = Broker(tmp_path, database=database)
+
+    assert f"{database} in upgrader.targets.broker.database does not exist" in host.upgrade().reason
+    assert host.memory.starts == [FIRST]
+
+    host.memory.running = ""
+    assert host.upgrade().step == "Upgrade"
 
 
 def test_path_that_was_named_after_the_backup_is_left_and_named(tmp_path, data):

@@ -55,16 +55,17 @@ def refusal_of_rollback(host):
     return refusal.value.reason
 
 
-def test_without_a_record_unknown_code_is_refused_and_overwritten_files_are_kept(tmp_path):
+def test_without_a_record_unknown_code_is_refused_and_no_file_is_lost(tmp_path):
     shop = installed(tmp_path, is_published=False)
-    shop.lay({"login.conf": "on", "notes": "own"})
+    shop.lay({"login.conf": "on", "page.html": "edited", "notes": "own"})
     assert f"lib/old.jar: may be code of the old release; publish {FIRST}" in upgrade(shop).reason
     (shop.top / "lib/old.jar").unlink()
     before = shop.contents()
     assert upgrade(shop).step == "Upgrade"
-    kept, replaced, where = last_notes(shop)
-    assert (kept, "login.conf" in replaced) == ("of unknown origin, and kept: notes", True)
-    assert shop.layout.below(f"{where.split()[-1]}{TOP}/login.conf").read_text() == "on"
+    *kept, replaced, where = last_notes(shop)
+    assert set(kept) == {"of unknown origin, and kept: notes", "changed on this host, and kept: login.conf"}
+    assert ("page.html" in replaced, (shop.top / "login.conf").read_text()) == (True, "on")
+    assert shop.layout.below(f"{where.split()[-1]}{TOP}/page.html").read_text() == "edited"
     assert (shop.roll_back().to_version, shop.contents()) == (FIRST, before)
 
 

@@ -122,13 +122,15 @@ def test_version_that_an_earlier_release_recorded_is_recognised(shop):
     assert recorded_version(layout, layout.executable) == "v2.90"
 
 
-def test_return_of_a_deleted_file_is_named(shop):
-    for step in (upgrade, Shop.roll_back):
-        deleted = ("conf/sample", "state.json") if step is upgrade else ("lib/helper",)
-        for path in deleted:
-            (shop.top / path).unlink()
-        step(shop)
-        assert f"deleted on this host, and put back: {named(shop, *deleted)}" in last_notes(shop)
+def test_upgrade_keeps_a_deletion_and_a_rollback_names_the_file_that_returns(shop):
+    (shop.top / "state.json").unlink()
+    upgrade(shop)
+    assert last_notes(shop) == [f"changed on this host, and kept: {named(shop, 'state.json')}"]
+    assert not (shop.top / "state.json").exists()
+
+    (shop.top / "lib/helper").unlink()
+    shop.roll_back()
+    assert f"deleted on this host, and put back: {named(shop, 'lib/helper')}" in last_notes(shop)
 
 
 @pytest.mark.parametrize("damage", [{}, {"state.json": "ruined"}])
@@ -206,20 +208,21 @@ SAMPLES = {"apps/docs/index": "1", "apps/docs/lib/a.jar": "1", "apps/manager/ind
 
 
 @pytest.mark.parametrize("manner", ["good", "crash"])
-def test_rollback_removes_the_folders_that_the_upgrade_has_put_back(shop, manner):
+def test_deleted_folders_stay_deleted(shop, manner):
     shop.lay({"apps/mine": "own"})
     shop.publish(FIRST, OLD | SAMPLES)
 
-    upgrade(shop, NEW | SAMPLES, manner)
+    upgrade(shop, NEW | SAMPLES | {"apps/manager/added": "2"}, manner)
     if manner == "good":
-        assert f"deleted on this host, and put back: {named(shop, 'apps/docs', 'apps/manager')}" in last_notes(shop)
+        assert os.listdir(shop.top / "apps") == ["mine"]
+        assert f"changed on this host, and kept: {named(shop, 'apps/docs', 'apps/manager')}" in last_notes(shop)
         shop.roll_back()
 
     assert os.listdir(shop.top / "apps") == ["mine"]
     assert last_notes(shop) == []
 
 
-def test_rollback_keeps_a_file_that_was_put_back_and_then_edited(shop):
+def test_file_that_was_deleted_and_then_written_again_stays_in_a_rollback(shop):
     shop.publish(FIRST, OLD | SAMPLES)
     upgrade(shop, NEW | SAMPLES)
     shop.lay({"apps/docs/index": "mine"})
@@ -227,6 +230,22 @@ def test_rollback_keeps_a_file_that_was_put_back_and_then_edited(shop):
     shop.roll_back()
 
     assert shop.contents() == OLD | {"apps/docs/index": "mine"}
+
+
+@pytest.mark.parametrize(
+    ("path", "is_kept"),
+    [
+        *((path, True) for path in ("conf/users.xml", "app.ini", ".env", "settings.json", "shop.yaml")),
+        *((path, False) for path in ("package.json", "pyproject.toml", "config/routes.js", "locale/en.yaml")),
+    ],
+)
+def test_first_upgrade_keeps_a_differing_file_only_if_it_looks_like_settings(tmp_path, path, is_kept):
+    shop = shop_of("directory", tmp_path)
+    shop.lay(OLD | {path: "of this host"})
+
+    upgrade(shop, NEW | {path: "of the release"})
+
+    assert (shop.top / path).read_text() == ("of this host" if is_kept else "of the release")
 
 
 @pytest.mark.parametrize("shape", SHAPES)
