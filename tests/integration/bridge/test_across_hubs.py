@@ -23,7 +23,6 @@ from beehive.messages.fleet import (
     PresenceChanged,
     SendToNode,
 )
-from beehive.messages.hubs import GetIdentity
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PatchObject, PutSecret, RecordEvent
 from beehive.messages.uplink import CloudReached
 from modules.bridge import codec, controller_side, hub_side, roster
@@ -185,14 +184,6 @@ async def test_second_box_on_another_hub_ends_no_box_that_answers(tmp_path):
         async with await raw(second.server, tmp_path / "edge-a") as again:
             assert (await closed(other)).rcvd.code == 1012
             await echo(again)
-
-
-def ignoring_identities(serve):
-    async def as_released(term, link, call):
-        if not isinstance(call.request, GetIdentity):
-            await serve(term, link, call)
-
-    return as_released
 
 
 async def test_token_revocation_and_ca_apply_to_every_hub(tmp_path):
