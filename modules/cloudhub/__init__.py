@@ -24,12 +24,12 @@ __all__ = ["Config", "make", "make_lookups", "make_separate"]
 
 OFFERED_PARTS = (
     # The commands for tokens, the CA and revocations read and write the hub's Secrets.
-    "identity",
-    "pki",
-    "revocations",
-    "secret_store",
-    "tokens",
-    "trust",
+    "credentials.identity",
+    "credentials.pki",
+    "credentials.revocations",
+    "credentials.secret_store",
+    "credentials.tokens",
+    "credentials.trust",
 )
 """The further files of this package that the command line may import."""
 
