@@ -17,6 +17,7 @@ from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.versions import planning, way_back
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, last_notes, put
+from tests.support.upgrader.migrations import migrating
 
 DATA, SPOOL, CONFIG, UNIT = "/var/lib/broker", "/srv/spool", "/etc/broker.conf", "/etc/systemd/system/broker.service"
 ALL = {"database": DATA, "files": (f"{SPOOL}/*",), "config": CONFIG}
@@ -41,8 +42,8 @@ def contents(root, names):
 def upgraded(root, disk=None, names=(*OF_DATA, *OF_RELEASE), **settings):
     write(root, names, "old")
     host = Broker(root, disk, **settings or ALL)
-    assert host.upgrade().step == "Upgrade"
-    write(root, names, "new")
+    with migrating(lambda: write(root, names, "new")):
+        assert host.upgrade().step == "Upgrade"
     return host
 
 

@@ -10,6 +10,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.host.files import Files
 from modules.upgrader.keadm import dry_run
 from tests.support.upgrader.broker import FIRST, SECOND, Broker, last_notes, put
+from tests.support.upgrader.migrations import migrating
 
 DATA, SPOOL, CONFIG = "/var/lib/broker", "/srv/spool", "/etc/broker/broker.conf"
 ALL = {"database": DATA, "files": (f"{SPOOL}/*",), "config": CONFIG}
@@ -48,8 +49,8 @@ def paths(tmp_path):
 @pytest.fixture
 def upgraded(tmp_path, paths):
     host = Broker(tmp_path, **ALL)
-    assert host.upgrade().ok
-    paths.write("new")
+    with migrating(lambda: paths.write("new")):
+        assert host.upgrade().ok
     return host
 
 

@@ -15,7 +15,6 @@ from modules.upgrader.attempt.record import all_records
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.kinds.configuration.merging import merge
-from modules.upgrader.kinds.program.change import ProgramChange
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.versions import planning
 from tests.support.fakes import edge_host
@@ -24,6 +23,7 @@ from tests.support.fakes.peers import alone
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, put
 from tests.support.upgrader.driver import done, upgrader
 from tests.support.upgrader.keadm import keadm
+from tests.support.upgrader.migrations import migrating
 from tests.support.upgrader.updates import run_update
 
 CONF, YAML, PARTS = "/etc/broker/broker.conf", "/etc/broker/broker.yaml", "/etc/broker/conf.d"
@@ -38,10 +38,7 @@ def quick(monkeypatch):
 
 
 def upgrade(host, version, content):
-    """Upgrade, and write the settings between the stop and the start, as a package or a hook does."""
-    apply = ProgramChange.apply
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ProgramChange, "apply", lambda change: (apply(change), put(host.layout.config, content)))
+    with migrating(lambda: put(host.layout.config, content)):
         assert not host.upgrade(version).code
     assert host.layout.config.read_text() == content
 

@@ -12,6 +12,7 @@ from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import FILE, K3S, NEW, OLD, Killed, MemoryHost
+from tests.support.upgrader.migrations import migrating
 from tests.support.upgrader.updates import run_update
 
 TARGETS = {
@@ -44,9 +45,9 @@ def upgraded_and_updated(root, kind, value):
 
     host.memory.boot = read_and_boot
     assert not run_update(host, {field: "first"}, "first")[0].code
-    assert not run_attempt(host, host.plan()).code
+    with migrating(lambda: host.layout.config.write_text(f"migrated: 1\n{host.layout.config.read_text()}")):
+        assert not run_attempt(host, host.plan()).code
     assert not run_update(host, {field: value})[0].code
-    host.layout.config.write_text(f"{host.layout.config.read_text()}migrated: 1\n")
     return host, planning.rollback(host, "back", NEW, OLD)
 
 
