@@ -59,7 +59,7 @@ class _Finding(NamedTuple):
     due: float = 0.0
     """When it will have its proof, if it lacks that."""
     must_ask: bool = False
-    is_excused: bool = False
+    is_inconclusive: bool = False
 
 
 def list_broken(node: Node | None, reported: str) -> tuple[str, ...]:
@@ -137,7 +137,7 @@ def _find_doubt(soak: HostSoak, name: str, health: Health, pause: int, now: floa
     if soak.failure or (is_clean and soak.is_proved):
         return None
     healths = list(others.healths.get(name, {}).values())
-    if not failure_history.is_excused(counts, health, healths):
+    if not failure_history.is_inconclusive(counts, health, healths):
         asked_from = (
             max(failure_history.list_times(health, *failure_history.FAULTS), default=0.0) + failure_history.SAME_TIME
         )
@@ -146,7 +146,7 @@ def _find_doubt(soak: HostSoak, name: str, health: Health, pause: int, now: floa
     if is_clean:
         return _judge_running_time(soak, health, pause, now)
     doubt = f"{name} {health.failure}, but that also happens without the reboot"
-    return _Finding(doubt=doubt, due=due, must_ask=now >= due, is_excused=True)
+    return _Finding(doubt=doubt, due=due, must_ask=now >= due, is_inconclusive=True)
 
 
 def _judge_target(soak: HostSoak, name: str, health: Health, pause: int, now: float) -> _Finding:
@@ -205,7 +205,7 @@ def _conclude(soak: HostSoak, findings: list[_Finding], now: float) -> HostSoak:
     doubt = next((finding.doubt for finding in findings if finding.doubt), "")
     due = max(finding.due for finding in findings)
     if failure or doubt:
-        if not soak.is_interrupted and any(finding.is_excused for finding in findings):
+        if not soak.is_interrupted and any(finding.is_inconclusive for finding in findings):
             soak = replace(soak, due=rfc3339(math.ceil(due)))  # One clean pause explains the wait, and no further one.
         is_interrupted = soak.is_interrupted or any(finding.doubt and finding.due for finding in findings)
         return replace(soak, failure=failure or soak.failure, doubt=doubt, is_interrupted=is_interrupted)

@@ -279,7 +279,7 @@ class Comparison(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """By kind, how many of those the other nodes had at the same time."""
     asked_at: int = 0
     """Since when a comparison waits for the hosts' answers, in seconds since the epoch."""
-    excuse: str | None = None
+    other_cause: str | None = msgspec.field(default=None, name="excuse")
     """SeenBefore, SeenElsewhere or NotCompared, if its last failure is inconclusive."""
     is_blamed: bool = False
     """Whether a failure counts against the release."""

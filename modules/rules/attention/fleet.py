@@ -50,7 +50,7 @@ def _find_canary(rollout: NodeRollout, objects: Objects) -> _Canary | None:
     canaries = []
     for row in rollout.status.comparisons or ():
         node = objects.nodes.get(row.name)
-        if node and row.excuse == failure_history.SHARED and any(row.shared.values()) and not row.recovered:
+        if node and row.other_cause == failure_history.SHARED and any(row.shared.values()) and not row.recovered:
             record = installation_on(node, installation_key(node, rollout.spec.template.target))
             if record and record.ended:
                 canaries.append(_Canary(rollout, row.name, parse_time(record.ended)))
@@ -69,7 +69,7 @@ def _blame_canary(problem: Problem, canary: _Canary, objects: Objects, now: floa
         return None
     suspect = f"rollout {rollout.metadata.name}"
     cause = (
-        f"{state}, but {failure_history.EXCUSES[failure_history.SHARED]}; it began at {rfc3339(problem.since)}, "
+        f"{state}, but {failure_history.OTHER_CAUSES[failure_history.SHARED]}; it began at {rfc3339(problem.since)}, "
         f"after {suspect} upgraded {canary.name} at {rfc3339(canary.upgraded_at)}"
     )
     can_promote = rollout.status.stage and not rollout.status.failure

@@ -28,7 +28,7 @@ def describe(entry: Comparison) -> str:
     if entry.outages:
         outages = describe_count(entry.outages, "outage")
         return f"{text} Other hosts have failed with it in {outages}, which it may have caused."
-    if entry.excuse == failure_history.SHARED:
+    if entry.other_cause == failure_history.SHARED:
         return f"{text} At least half of the hosts without the release have had such failures."
     return text
 

@@ -26,7 +26,7 @@ OCCASIONS = {CRASHES: "crash_occasions", FAILED_PROBES: "probe_occasions"}
 BEFORE = "SeenBefore"
 SHARED = "SeenElsewhere"
 NOT_COMPARED = "NotCompared"
-EXCUSES = {
+OTHER_CAUSES = {
     BEFORE: "that also happened before the upgrade",
     SHARED: "that also happens on hosts without the release",
     NOT_COMPARED: "it could not be compared with a host without the release",
@@ -74,7 +74,7 @@ class History(NamedTuple):
 
 
 def list_histories(kind: str, own: ChangeCounts, others: Sequence[Health]) -> Iterator[tuple[str, History]]:
-    """Yield the host's history and the one that at least half of the others reach, each with its excuse."""
+    """Yield the host's history and the one that at least half of the others reach, each with its cause."""
     yield BEFORE, History.of(kind, own.past)
     histories = []
     for other in others:
@@ -165,7 +165,7 @@ def cannot_compare(kind: str, health: Health, others: Sequence[Health], *, has_u
     return has_unanswered or not all(map(_is_out_of_service, others))
 
 
-def is_excused(counts: ChangeCounts, health: Health, others: Sequence[Health]) -> bool:
+def is_inconclusive(counts: ChangeCounts, health: Health, others: Sequence[Health]) -> bool:
     """Return whether each of these failures was shared with the others, or fits the host's habit or theirs."""
     for kind in FAULTS:
         total = getattr(counts.since, kind)

@@ -24,8 +24,7 @@ one. Unknown settings are errors: `beehive config check FILE` lists every proble
 finds one prints the same messages and exits with code 78. `beehive config show FILE` prints the effective settings.
 
 The files `FILE.d/*.yaml` and `FILE.d/*.yml` are drop-ins, which are read in the order of their names. FILE outranks
-them all. Groups of settings are merged key by key, and a list replaces a list. Releases before 0.3.0 ignore drop-ins,
-and those before 0.5.0 ignore `.yml` files.
+them all. Groups of settings are merged key by key, and a list replaces a list.
 
 An invalid `.yml` file fails `config check`, but a process starts without it and logs that. Because the file may hold a
 safeguard, the agent then fails the check of upgrades, configuration updates and reboots. It still rolls back. Unless
@@ -69,8 +68,7 @@ _FORMER = """
 ## Former names
 
 These names still work in files, variables and flags. It is an error to give both names of a setting in the same source.
-`beehive config show` prints the current names, but with `-o json` it keeps the former ones. Release 0.1.0 knows only
-the former names, so keep them in the file of a host whose agent may still be rolled back to that release.
+`beehive config show` prints the current names.
 
 | Former name | Current name |
 |---|---|"""

@@ -407,7 +407,7 @@ def _explain_turn(rollout: NodeRollout, offer: Offer, claim: Claim, now: float) 
 
 def _is_in_doubt(status: RolloutStatus) -> bool:
     """Return whether a failure or an alert holds up the revision, which only a comparison has kept from failing."""
-    has_failure = any(entry.excuse and not entry.recovered for entry in status.comparisons or ())
+    has_failure = any(entry.other_cause and not entry.recovered for entry in status.comparisons or ())
     has_alert = any(entry.count and not entry.clear_time for entry in (status.earlier_series or {}).values())
     return bool(status.doubt_end_time) and (has_failure or has_alert)
 

@@ -21,7 +21,7 @@ def list_repairs(snapshot: Snapshot) -> tuple[str, ...] | None:
         return None
     reachable = (name for name in sorted(snapshot.index.left_broken) if not snapshot.nodes[name].is_unusually_absent)
     names = dict.fromkeys((*(snapshot.status.repairs or ()), *reachable))
-    cleared = {name for name, entry in snapshot.comparisons.items() if entry.excuse and entry.recovered}
+    cleared = {name for name, entry in snapshot.comparisons.items() if entry.other_cause and entry.recovered}
     return tuple(name for name in names if name not in cleared)[:_MAX_LISTED] or None
 
 

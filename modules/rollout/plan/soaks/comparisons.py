@@ -41,7 +41,7 @@ def list_unchanged(snapshot: Snapshot) -> list[str]:
 
 
 def list_witnesses(snapshot: Snapshot) -> list[str]:
-    """Return those of them that can be asked for their failures. What an abandoned release does excuses nothing."""
+    """Return those of them that can be asked for their failures. What an abandoned release does explains nothing."""
     return [
         name
         for name in list_unchanged(snapshot)
@@ -68,7 +68,7 @@ def _compare_all(snapshot: Snapshot, kept: dict[str, Comparison], failed: dict[s
             kept[name] = judge.compare(kept.get(name) or Comparison(name=name), snapshot.nodes[name], health)
 
     # The hosts for which the status has no room share the result of most others.
-    typical = sorted(kept.values(), key=lambda entry: (entry.is_blamed, not entry.excuse))[len(kept) // 2]
+    typical = sorted(kept.values(), key=lambda entry: (entry.is_blamed, not entry.other_cause))[len(kept) // 2]
     for name in sorted(failed.keys() - kept.keys()):
         kept[name] = _note_recovery(snapshot, replace(typical, name=name), failed[name])
 
@@ -167,13 +167,13 @@ class _Judge:
     def _decide(
         self, entry: Comparison, health: Health, others: Sequence[Health], peers: Sequence[Health]
     ) -> Comparison:
-        """Blame the release unless each new failure has an excuse. An excuse does not end an earlier blame."""
+        """Blame the release unless each new failure may have another cause. That ends no earlier blame."""
         assert health.counts
         has_unanswered = len(others) < len(self._others)
         witnesses, for_outage = (peers, failure_history.NOT_COMPARED) if peers else (others, failure_history.SHARED)
         shared = dict(entry.shared)
         needs_person = entry.needs_person
-        excuses = []
+        causes = []
         for kind in failure_history.FAULTS:
             new = getattr(health.counts.since, kind) - entry.counted.get(kind, 0)
             if new <= 0:
@@ -181,35 +181,35 @@ class _Judge:
             alike = failure_history.count_shared(kind, new, health, witnesses)
             shared[kind] = shared.get(kind, 0) + alike
             if alike == new:
-                excuses.append(for_outage)
+                causes.append(for_outage)
             # The failures of an outage are no history of the hosts that have shared it.
             elif match := self._find_history(kind, health.counts, shared[kind], () if shared[kind] else others):
-                excuse, history = match
-                excuses.append(excuse)
+                cause, history = match
+                causes.append(cause)
                 needs_person |= not history.is_habit
             else:
                 is_unknown = failure_history.cannot_compare(kind, health, others, has_unanswered=has_unanswered)
-                excuses.append(failure_history.NOT_COMPARED if is_unknown else "")
-        if not excuses and entry.counted:  # A power cut has lost some counts.
+                causes.append(failure_history.NOT_COMPARED if is_unknown else "")
+        if not causes and entry.counted:  # A power cut has lost some counts.
             return entry
-        if not excuses or not all(excuses) or (entry.is_blamed and not entry.recovered):
-            return replace(entry, shared=shared, is_blamed=True, excuse=None, needs_person=False)
+        if not causes or not all(causes) or (entry.is_blamed and not entry.recovered):
+            return replace(entry, shared=shared, is_blamed=True, other_cause=None, needs_person=False)
         if sum(shared.values()) > sum(entry.shared.values()):
             entry = _note_outage(entry, health.counts)
             needs_person |= entry.outages > 1
-        return replace(entry, shared=shared, is_blamed=False, excuse=excuses[-1], needs_person=needs_person)
+        return replace(entry, shared=shared, is_blamed=False, other_cause=causes[-1], needs_person=needs_person)
 
     def _find_history(
         self, kind: str, counts: ChangeCounts, shared: int, others: Sequence[Health]
     ) -> tuple[str, failure_history.History] | None:
-        """Return the excuse and the history that may explain the host's failures, a habit if there is one."""
+        """Return the other cause and the history that may explain the host's failures, a habit if there is one."""
         fleet_seconds = counts.since.seconds * len(self._snapshot.index.by_state[UPDATED])
         matches = []
-        for excuse, history in failure_history.list_histories(kind, counts, others):
+        for cause, history in failure_history.list_histories(kind, counts, others):
             # One crash on each canary may be chance for each of them, but not for all together.
             excess = count_excess(self._crashed_hosts, fleet_seconds, history.failures, history.seconds)
             if history.may_explain(counts.since, shared) and (kind != CRASHES or excess <= CHANCE):
-                matches.append((excuse, history))
+                matches.append((cause, history))
         return max(matches, key=lambda match: match[1].is_habit, default=None)
 
 

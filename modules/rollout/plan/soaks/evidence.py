@@ -81,7 +81,7 @@ class Evidence:
 
     def find_pause(self) -> Step | None:
         """Return why no further node may start: the hosts that are bad, down or unusually absent are too many."""
-        unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.EXCUSED, Finding.REPEATING)
+        unsteady = self.find(Finding.ABSENT, Finding.DOWN, Finding.INCONCLUSIVE, Finding.REPEATING)
         names = sorted((*self.find(Finding.BAD), *unsteady))
         if not names or (self.weigh(unsteady).is_within and len(names) < self._upgraded):
             return None

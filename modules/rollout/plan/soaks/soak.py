@@ -34,7 +34,7 @@ _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
 _MAX_DELAY = 3650 * running_time.DAY
 """A host can report counts whose soak would end beyond any date."""
-_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.EXCUSED, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
+_DOUBTS = (Finding.ABSENT, Finding.DOWN, Finding.INCONCLUSIVE, Finding.REPEATING, Finding.UNKNOWN, Finding.INTERRUPTED)
 _OPEN = (*_DOUBTS, Finding.AWAY, Finding.ASKED, Finding.RUNNING)
 
 
@@ -96,7 +96,7 @@ def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched
         healths = ((name, snapshot.nodes[name].health) for name in watched)
         shown = {name for name, health in healths if health and health.repeating}
         shown.update(memory.name for memory in row.soaks or () if memory.excess)
-        shown.update(name for name, entry in snapshot.comparisons.items() if entry.excuse and name in watched)
+        shown.update(name for name, entry in snapshot.comparisons.items() if entry.other_cause and name in watched)
         row = replace(row, promoted_despite=tuple(sorted(shown)[:_MAX_NAMED]) or None)
     promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
     return replace(row, promoted_time=promoted, promoted_by=rollout_revisions.promoter(snapshot.rollout))
@@ -214,7 +214,7 @@ def _person_has_decided(soak: _Soak) -> Step | None:
 
 def _failures_are_compared(soak: _Soak) -> Step | None:
     comparisons = soak.snapshot.comparisons
-    names = [name for name in soak.evidence.find(Finding.EXCUSED) if comparisons[name].asked_at]
+    names = [name for name in soak.evidence.find(Finding.INCONCLUSIVE) if comparisons[name].asked_at]
     message = "has had a failure, which is being compared with its history and with the hosts that lack the release"
     return waiting_step(RolloutReason.CHECKING, message, names) if names and _find_doubted(soak) else None
 
@@ -223,7 +223,7 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
     """Say what was seen on the hosts that must make up for interruptions, once that has taken too long."""
     snapshot = soak.snapshot
     doubted = _find_doubted(soak)
-    interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING, Finding.EXCUSED)
+    interrupted = soak.evidence.find(Finding.INTERRUPTED, Finding.REPEATING, Finding.INCONCLUSIVE)
     is_late = snapshot.observed.now >= (parse_time(snapshot.status.doubt_end_time) or math.inf)
     if not (doubted and interrupted and is_late):
         return None
@@ -239,7 +239,7 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
         RolloutReason.HEALTH_UNKNOWN,
         f"the release is not proved, because {excess.subjects} {excess.message}",
         doubted,
-        remedy=remedy if soak.evidence.find(Finding.EXCUSED) else f"if {cause}, end the soak",
+        remedy=remedy if soak.evidence.find(Finding.INCONCLUSIVE) else f"if {cause}, end the soak",
         command=command,
     )
     return replace(step, row=replace(soak.row, soak_end_time=None))
@@ -247,9 +247,9 @@ def _hosts_are_as_steady_as_before(soak: _Soak) -> Step | None:
 
 def _explain_excess(soak: _Soak) -> list[WaitStatus]:
     verdicts = soak.evidence.verdicts
-    if excused := soak.evidence.find(Finding.EXCUSED):
-        message = f"has had a failure: {soak.snapshot.template.target or 'the service'} {verdicts[excused[0]].reason}"
-        return [wait_of(WaitCode.OBSERVING, message, excused[:1])]
+    if names := soak.evidence.find(Finding.INCONCLUSIVE):
+        message = f"has had a failure: {soak.snapshot.template.target or 'the service'} {verdicts[names[0]].reason}"
+        return [wait_of(WaitCode.OBSERVING, message, names[:1])]
     if repeating := soak.evidence.find(Finding.REPEATING):
         return [wait_of(WaitCode.OBSERVING, verdicts[repeating[0]].reason, repeating[:1])]
     interrupted = soak.evidence.find(Finding.INTERRUPTED)[:1]

@@ -32,7 +32,7 @@ class Finding(Enum):
     BAD = "bad"
     ABSENT = "unusually absent"
     DOWN = "down without having failed, or not known to have recovered"
-    EXCUSED = "failed as it did before or as other hosts do, and short of a clean soak"
+    INCONCLUSIVE = "failed as it did before or as other hosts do, and short of a clean soak"
     REPEATING = "interrupted again and again at present"
     UNKNOWN = "of unknown health"
     INTERRUPTED = "interrupted more often than its past predicts"
@@ -76,7 +76,7 @@ def judge_present_state(snapshot: Snapshot, name: str, row: StageStatus) -> Verd
 
 
 def _find_unblamed(snapshot: Snapshot, name: str) -> Comparison | None:
-    """Return the comparison of a host whose failure is excused, or has yet to be compared."""
+    """Return the comparison of a host whose failure is inconclusive, or has yet to be compared."""
     health = snapshot.nodes[name].health
     comparison = snapshot.comparisons.get(name)
     if comparison is None or health is None or health.failure_kind not in failure_history.FAULTS:
@@ -88,17 +88,17 @@ def _find_unblamed(snapshot: Snapshot, name: str) -> Comparison | None:
 def _judge_doubt(snapshot: Snapshot, comparison: Comparison, health: Health, row: StageStatus) -> Verdict | None:
     """Count such a host as down until it has had its clean soak, or a promotion has accepted that."""
     seen = snapshot.nodes[comparison.name]
-    excuse = failure_history.EXCUSES.get(comparison.excuse or "")
-    reason = f"{health.failure}, but {excuse}" if excuse else health.failure
+    other_cause = failure_history.OTHER_CAUSES.get(comparison.other_cause or "")
+    reason = f"{health.failure}, but {other_cause}" if other_cause else health.failure
     if comparison.asked_at or not comparison.counted or (health.owes_counts and seen.can_answer):
-        return Verdict(Finding.EXCUSED, reason, 0.0 if seen.can_answer else math.inf)
+        return Verdict(Finding.INCONCLUSIVE, reason, 0.0 if seen.can_answer else math.inf)
     is_accepted = comparison.is_accepted or comparison.name in (row.promoted_despite or ())
-    if comparison.recovered or excuse is None or is_accepted:
+    if comparison.recovered or other_cause is None or is_accepted:
         return None
     if comparison.needs_person or not (health.counts and health.is_working and seen.is_soaking):
-        return Verdict(Finding.EXCUSED, reason)
+        return Verdict(Finding.INCONCLUSIVE, reason)
     missing = comparisons.find_missing_seconds(snapshot, comparison, health.counts)
-    return Verdict(Finding.EXCUSED, reason, health.asked_at + missing)
+    return Verdict(Finding.INCONCLUSIVE, reason, health.asked_at + missing)
 
 
 def _judge_availability(seen: ObservedNode, row: StageStatus) -> Verdict | None:
@@ -196,15 +196,17 @@ class SoakJudge:
         if state and (state.finding, verdict.finding) != (Finding.REPEATING, Finding.INTERRUPTED):
             return state._replace(memory=verdict.memory)
         # A host that has joined the stage late does not prolong its soak, unless something speaks against it.
-        is_excused = start > self._start and verdict.finding is Finding.RUNNING
-        return verdict._replace(weight=0) if is_excused else verdict
+        has_begun_late = start > self._start and verdict.finding is Finding.RUNNING
+        return verdict._replace(weight=0) if has_begun_late else verdict
 
     def _judge_outage(self, name: str, health: Health | None) -> Verdict | None:
         """A target that is broken during the soak is bad, unless it was stopped or its failure is in doubt."""
         if health is None or not health.is_broken or health.is_stopped:
             return None
         doubt = _find_unblamed(self._snapshot, name)
-        is_from_before_retry = doubt and doubt.counted and not doubt.excuse and health.counts and not doubt.asked_at
+        is_from_before_retry = (
+            doubt and doubt.counted and not doubt.other_cause and health.counts and not doubt.asked_at
+        )
         return None if doubt and not is_from_before_retry else Verdict(Finding.BAD, health.reason)
 
     def _find_lapse(self, seen: ObservedNode, start: str) -> readiness.Lapse | None:

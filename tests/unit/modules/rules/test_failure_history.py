@@ -1,4 +1,4 @@
-"""What an excused failure costs."""
+"""What an inconclusive failure costs."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""An excuse never hides a failure. Each rule meets a bad release and ordinary life."""
+"""An inconclusive failure is never hidden. Each rule meets a bad release and ordinary life."""
 
 from asyncio import gather, sleep
 
@@ -31,7 +31,7 @@ def promote(fleet):
     fleet.cloud.annotate(NAME, {api.PROMOTE: patch["metadata"]["annotations"][api.PROMOTE]})
 
 
-# ---- an excuse hides nothing ----------------------------------------------------------------------------------------
+# ---- no failure is hidden -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("old_crashes", "type_"), [(3, "warning"), (150, "success")])
