@@ -97,7 +97,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "Host {{ $labels.name }} could not roll back a failed change, and its service may be down."
-      description: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when its service is healthy again."
+      description: "Run beehive node describe {{ $labels.name }}. On the host, run exactly the command that its message gives: any other rollback can restore an older version. This alert ends when its service is healthy again."
       runbook_url: docs/run/alerts.md#beehiverollbackfailed
   - alert: BeehiveHostBroken
     expr: label_replace(max by (object, reason) (beehive_needs_attention{object=~"Node/.*",reason=~"Broken|Lost"}) > 0, "name", "$1", "object", ".*/(.*)")

@@ -280,7 +280,7 @@ class ReasonCode(StrEnum):
         FAILURE,
         "The change failed, and the previous state could not be restored. The host needs attention now.",
         "On the host, read `beehive edge logs`, then run the command that the node's message gives. Another command "
-        "may restore older data. Backups of programs are below /etc/kubeedge.",
+        "may restore another version. Backups of programs are below /etc/kubeedge.",
     )
     UNEXPLAINED = (
         "Unexplained",
