@@ -15,10 +15,12 @@ from websockets.sync.client import ClientConnection, connect
 
 from beehive.api.nodes.inventory import INVENTORY, Inventory, encoded
 from beehive.messages import wire
+from beehive.messages.tasks import FEATURES
 from beehive_demo.children import COMMAND
 from beehive_demo.cloud import Cloud
 from modules.edgehub import identity
 from tests import TOP
+from tests.support.fakes.jobs import AGENT
 from tests.support.hub.certificates import csr
 from tests.support.servers.apiserver import ApiServer
 from tests.support.tools.waiting import wait_until
@@ -72,6 +74,7 @@ class Operator:
         """Open a session as a Beehive agent. The test writes the frames."""
         _, context = identity.load(self.directory / node[:60] / "pki")
         headers = {"node_id": node, "project_id": "p", "ConnectionUse": "msg", wire.PROTOCOL_HEADER: wire.PROTOCOL}
+        headers[wire.FEATURES_HEADER] = ",".join(FEATURES)
         url = f"wss://127.0.0.1:{self.cloud.websocket_port}/p/{node}/events"
         return connect(url, ssl=context, additional_headers=headers, compression=None, proxy=None)
 
@@ -190,6 +193,7 @@ def test_keadm_result_by_post_finishes_the_entry(operator: Operator) -> None:
         "Status": "upgrade_failed_rollback_success", "Reason": "it crashed",
     }  # fmt: skip
     with operator.connects(node) as session, operator.http(node) as http:
+        session.send(wire.inventory_frame(Inventory(agent_version=AGENT), "inventory", 0.0), text=True)
         assert http.get(f"/node/{node}").text == "Node found"
         assert http.get("/node/op-nobody").status_code == 404
         answer = http.post("/nodeupgrade", json=body)
