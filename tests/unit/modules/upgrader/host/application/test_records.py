@@ -22,6 +22,7 @@ from modules.upgrader.versions.section import VersionSection
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.upgrader.application import TOP, Shop, lay_files
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, last_notes, put
+from tests.support.upgrader.migrations import migrating
 
 OLD = {"lib/app.js": "1", "lib/old.jar": "1", "page.html": "1", "login.conf": "off"}
 NEW = {"lib/app.js": "2", "lib/new.jar": "2", "page.html": "2", "login.conf": "off"}
@@ -183,9 +184,8 @@ def test_further_settings_return_with_the_old_program(tmp_path):
     put(config_files_note(enabled_file(config), "broker"), '["/etc/b.conf", "/etc/removed.conf"]')
     host = Broker(tmp_path, files=entry.files, config_files=Targets(config).settings("broker").target.config_files)
     files = [put(host.layout.below(path), "old") for path in entry.files]
-    host.upgrade()
-    for file in files:
-        put(file, "new")
+    with migrating(lambda: [put(file, "new") for file in files]):
+        host.upgrade()
     host.roll_back(keeps_data=True)
     assert [file.read_text() for file in files] == ["old", "new"]
 

@@ -18,6 +18,7 @@ from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from tests.support.upgrader.application import SHAPES, TOP, Shop, lay_files, shop_of
 from tests.support.upgrader.application_judge import ACCESS_ACL, DEFAULT_ACL, shut_out
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, last_notes, put
+from tests.support.upgrader.migrations import migrating
 
 OLD = {"lib/app.js": "1", "lib/helper": "1", "conf/sample": "1", "state.json": "seed"}
 NEW = OLD | {"lib/app.js": "2", "web/page": "2"}
@@ -96,8 +97,8 @@ def test_keeping_the_data_keeps_every_database(shop, running):
 
 
 def test_keeping_the_data_names_what_it_rewinds(shop):
-    upgrade(shop)
-    lay_files(shop.layout.config, {"db.json": "new", "more": "new"})
+    with migrating(lambda: lay_files(shop.layout.config, {"db.json": "new", "more": "new"})):
+        upgrade(shop)
     assert shop.roll_back(keeps_data=True).to_version == FIRST
     remark = "changed since the backup, and rewound as configuration: /etc/shop/db.json, /etc/shop/more"
     assert (remark in last_notes(shop), "Its data was kept" in details(shop)) == (True, False)

@@ -96,6 +96,8 @@ def test_named_path_in_a_companion_is_treated_as_anywhere_else(tmp_path, setting
     file = put(tmp_path / "opt/a/lib/x", "old")
     assert (run_attempt(host, plan).step, file.read_text()) == ("Upgrade", "old")
     put(file, "new")
+    for snapshot in host.layout.config_copies.glob("*.verified"):  # With it, the change would stay as an edit by hand.
+        snapshot.unlink()
     assert (host.roll_back().to_version, file.read_text()) == (FIRST, rolled_back)
 
 
