@@ -38,7 +38,7 @@ from modules.upgrader.host.program.keadm import sweep_keadm
 from modules.upgrader.host.program.target import program_of
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.presets import EDGECORE, preset_of
-from modules.upgrader.versions.edgecore_objects import carry_objects, device_twins
+from modules.upgrader.versions.edgecore_objects import align_columns, carry_objects
 from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals, outgoing_on_request
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.tree_plans import Outgoing
@@ -140,23 +140,20 @@ class Restore(Part):
             self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
 
     def _keep_pods(self) -> list[Remark]:
-        """Keep the objects of the first EdgeCore database that the attempt replaced. Return remarks on any loss."""
+        """Give the EdgeCore that is about to start the node's present objects. Return remarks on any loss."""
         database = self.layout.database
         if database is None or preset_of(self.host.config.target) != EDGECORE:
             return []
         disk = covered.disk_of(self.layout)
         path = disk.real(self.layout.origin(database))
-        replaced = self._aside().directory / path.lstrip("/")
-        is_rewound = covered.DATABASE in self._changed_roles or replaced.exists()
-        if not is_rewound:
-            return []
+        replaced = self._aside().copies_of(path)
+        is_rewound = covered.DATABASE in self._changed_roles or bool(replaced)
         if disk.untrusted_link(self.layout.origin(database)):  # Root must not write to where it leads.
-            return [RemarkCode.PODS_REWOUND.of()]
+            return [RemarkCode.PODS_REWOUND.of()] if is_rewound else []
         restored = Path(disk.at(path))
-        remarks = [] if carry_objects(replaced, restored) else [RemarkCode.PODS_REWOUND.of()]
-        return (
-            remarks if device_twins(replaced) == device_twins(restored) else [RemarkCode.TWINS_REWOUND.of(), *remarks]
-        )
+        remarks = carry_objects(replaced, restored) if is_rewound else []
+        align_columns(restored)
+        return remarks
 
     def _rewound(self) -> list[Remark]:
         """Return the recorded remark on rewound settings, which a repeated restore could no longer work out."""

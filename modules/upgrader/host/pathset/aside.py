@@ -73,6 +73,11 @@ class Aside:
                     raise
                 self.is_incomplete = True
 
+    def copies_of(self, path: str) -> list[Path]:
+        """Return the files that were kept for this path, oldest first."""
+        again = sorted(self.directory.glob("again-*"), key=lambda top: (len(top.name), top.name))
+        return [place for top in (self.directory, *again) if (place := top / path.lstrip("/")).is_file()]
+
     def _place(self, source: Path, path: str) -> Path | None:
         """Return a free place for the file, or None if it is kept already.
 
