@@ -39,7 +39,7 @@ def publish(cluster: Cluster, version: str) -> None:
 class CloudCore:
     """CloudCore next to the control plane, with its task manager off as docs/install/beside-kubeedge.md says."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, *, with_router: bool = False) -> None:
         self._cluster, directory = cluster, cluster.directory
         # CloudCore finds its own address by the default route. This one leads to an unused address on the bridge.
         cluster.network.shell("ip route add default via 192.0.2.253")
@@ -59,6 +59,7 @@ class CloudCore:
             "modules": {
                 "cloudHub": hub,
                 "iptablesManager": {"enable": False, "mode": "external"},
+                "router": {"enable": with_router},
                 "taskManager": {"enable": False},
             },
         }
