@@ -31,6 +31,7 @@ def _receive(stream: BinaryIO) -> bytes:
 def ask(topic: str, payload: str) -> bytes:
     """Publish the payload, and return the first message on the topic's `/result`."""
     result = _text(f"{topic}/result")
+    answers = []
     with socket.create_connection(("127.0.0.1", 1884), timeout=20) as broker, broker.makefile("rb") as stream:
         for request in (
             _packet(_CONNECT, _text("MQTT") + b"\x04\x02\x00\x3c" + _text("mapper")),
@@ -38,8 +39,8 @@ def ask(topic: str, payload: str) -> bytes:
             _packet(_PUBLISH, _text(topic) + payload.encode()),
         ):
             broker.sendall(request)
-            answer = _receive(stream)
-    return answer.removeprefix(result)
+            answers.append(_receive(stream))
+    return answers[-1].removeprefix(result)
 
 
 if __name__ == "__main__":
