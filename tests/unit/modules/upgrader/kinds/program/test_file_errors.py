@@ -102,6 +102,7 @@ class Case:
     def roll_back_by_hand(self, shop):
         """Run the command, which also takes the lock and finishes what the last keadm has left."""
         flags = {"keep_data": False, "for_restore": False, "dry_run": False, "pre_run": None, "post_run": None}
+        flags["restore_data"] = True
         with mock.patch.object(commands, "Host", return_value=shop), printing_errors(shop):
             commands.rollback(argparse.Namespace(historical_version=FIRST, **flags), shop.config)
 
