@@ -1048,6 +1048,11 @@ spec:
                       backups' data. Otherwise the nodes keep theirs.
                     type: boolean
                     default: false
+                  restoreReturned:
+                    description: Whether that undo has followed a complete rollback,
+                      and so concerns the nodes that have gone back already.
+                    type: boolean
+                    default: false
                 required:
                 - stage
                 - reason

@@ -387,16 +387,25 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """Whether the nodes are returned without the backups' data. rollBack is then false."""
     restore_data: bool = False
     """With rollBack, whether an undo has asked for the backups' data. Otherwise the nodes keep theirs."""
+    restore_returned: bool = False
+    """Whether that undo has followed a complete rollback, and so concerns the nodes that have gone back already."""
 
     @property
     def returns_nodes(self) -> bool:
         """Whether the nodes are returned to their backups, with or without the data."""
         return self.roll_back or self.roll_back_keeping_data
 
-    def with_rollback(self, *, restores_data: bool = False) -> "Failure":
-        """Return this failure with exactly one of the two kinds of rollback."""
+    def with_rollback(self, *, restores_data: bool = False, is_complete: bool = False) -> "Failure":
+        """Return this failure with exactly one of the two kinds of rollback. `is_complete` describes the last one.
+
+        After an incomplete rollback, a request for the data is about the nodes that did not run on today's.
+        """
         return msgspec.structs.replace(
-            self, roll_back=restores_data, restore_data=restores_data, roll_back_keeping_data=not restores_data
+            self,
+            roll_back=restores_data,
+            restore_data=restores_data,
+            roll_back_keeping_data=not restores_data,
+            restore_returned=restores_data and (is_complete or self.restore_returned),
         )
 
 

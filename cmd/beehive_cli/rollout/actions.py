@@ -175,7 +175,7 @@ def undo(rollout: NodeRollout, revision: int | None = None, *, restores_data: bo
     has_begun_rollback = failure is not None and failure.returns_nodes
     # After an automatic rollback, an undo still returns the nodes of an earlier revision that was abandoned.
     has_abandoned_nodes = failure is not None and not failure.undone and status.abandoned is not None
-    has_data_left = restores_data and failure is not None and not failure.restore_data
+    has_data_left = restores_data and failure is not None and not failure.restore_returned
     has_nothing_left = status.phase == api.ROLLED_BACK and not (has_abandoned_nodes or has_data_left)
     if has_begun_rollback and (status.phase == api.ROLLING_BACK or has_nothing_left):
         raise RejectedError(
@@ -221,7 +221,9 @@ def would_undo(snapshot: Snapshot, *, restores_data: bool = False) -> list[str]:
     undo(rollout, restores_data=restores_data)
     returning: dict[str, list[str]] = defaultdict(list)
     left_out: dict[str, list[str]] = defaultdict(list)
-    for node, version in find_returning(snapshot, is_undo=True, restores_data=restores_data).items():
+    failure = rollout.status.failure
+    is_complete = rollout.status.phase == api.ROLLED_BACK or bool(failure and failure.restore_returned)
+    for node, version in find_returning(snapshot, is_undo=True, with_returned=restores_data and is_complete).items():
         obstacle = find_lasting_obstacle(snapshot, node, version)
         if obstacle:
             left_out[one_line(obstacle)].append(node)

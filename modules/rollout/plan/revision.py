@@ -260,7 +260,9 @@ def _apply_requests(
     undone = Failure(
         stage=status.stage or api.CATCH_UP_STAGE, reason=RolloutReason.UNDONE, message="an undo was requested"
     )
-    failure = (failure or undone).with_rollback(restores_data=restores_data and request == api.UNDO)
+    failure = (failure or undone).with_rollback(
+        restores_data=restores_data and request == api.UNDO, is_complete=status.phase == api.ROLLED_BACK
+    )
     return replace(status, failure=replace(failure, undone=True))
 
 

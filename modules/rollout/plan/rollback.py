@@ -37,7 +37,7 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
 
     `failure` may be new, and so not yet in the snapshot's status.
     """
-    versions = find_returning(snapshot, is_undo=failure.undone, restores_data=failure.restore_data)
+    versions = find_returning(snapshot, is_undo=failure.undone, with_returned=failure.restore_returned)
 
     # Each node that must return and is not in progress waits in a job, is due for one, or has an obstacle.
     queued = []
@@ -71,17 +71,17 @@ def advance(snapshot: Snapshot, failure: Failure) -> Step:
     return Step(reason=RolloutReason.ROLLED_BACK, waits=_explain_others(snapshot, failure))
 
 
-def find_returning(snapshot: Snapshot, *, is_undo: bool, restores_data: bool = False) -> dict[str, str]:
+def find_returning(snapshot: Snapshot, *, is_undo: bool, with_returned: bool = False) -> dict[str, str]:
     """Return the version that each node must return to, the last upgraded node first.
 
-    With `restores_data`, that includes the nodes that have gone back already, but have kept their data.
+    `with_returned` adds the nodes that have gone back already, but have kept their data.
     """
     returning = []
     for name, seen in snapshot.nodes.items():
         if seen.record is None:
             continue
         version = snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)
-        if restores_data and not version and _has_kept_data(snapshot, name):
+        if with_returned and not version and _has_kept_data(snapshot, name):
             version = seen.record.to_version
         if version:
             returning.append((seen.record.ended, seen.record.order, name, version))

@@ -122,7 +122,7 @@ def _backup_version(host: Host, arguments: argparse.Namespace, installed: str) -
     """Return the version to go back to. `--restore-data` completes a rollback that has kept the data."""
     if arguments.historical_version:
         return str(arguments.historical_version)
-    if arguments.restore_data and planning.has_kept_data(host, installed):
+    if arguments.restore_data and planning.can_restore_kept_data(host, installed):
         return installed
     return planning.last_backup(host, installed)
 

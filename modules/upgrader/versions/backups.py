@@ -10,7 +10,7 @@ from beehive.api.values.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
-from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
+from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.related_units import RelatedUnits
@@ -39,7 +39,7 @@ from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.prune import list_versions
 from modules.upgrader.versions.report_file import write_expected_report
-from modules.upgrader.versions.restore import Restore, backup_to_restore, occasion_of
+from modules.upgrader.versions.restore import Restore, backup_to_restore, find_occasion, occasion_of
 from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import prune_snapshots, take_snapshot
@@ -138,11 +138,16 @@ class Backups(Part):
             try:
                 self._writer = self._begin_replaced()
             except (BeehiveError, OSError) as error:  # Unless that refuses the rollback, it is tried after the stop.
-                is_for_room = isinstance(error, OSError) and is_full(error)
-                if self.plan.keeps_data and not is_for_room and self.host.is_healthy():
+                if self._needs_whole_backup(is_healthy=self.host.is_healthy()):
                     raise way_back.cannot_keep_data(describe_error(error)) from error
         else:  # The installed binary is broken and cannot be a fallback.
             self.record = replace(self.record, kept=False)
+
+    def _needs_whole_backup(self, *, is_healthy: bool) -> bool:
+        plan = self.plan
+        return plan.keeps_data and way_back.needs_whole_backup(
+            self.host, is_automatic=plan.is_automatic, is_healthy=is_healthy
+        )
 
     def _begin(self, backup: Backup, layout: Layout | None = None) -> BackupWriter:
         host = self.host
@@ -237,10 +242,10 @@ class Backups(Part):
             return
         is_for_room = problem == way_back.DISK_FULL
         if plan.keeps_data:
-            if self.record.was_healthy and (plan.is_automatic or not is_for_room):
+            if self._needs_whole_backup(is_healthy=bool(self.record.was_healthy)):
                 raise way_back.cannot_keep_data(problem)
             if self._complete_replaced(with_data=False) is None:
-                self.remark(RemarkCode.NO_BACKUP, [f"the data: {problem}"])
+                self.remark(RemarkCode.NO_BACKUP, [f"the data: {problem}"] if self.layout.data else [])
                 return
         elif is_for_room and way_back.may_have_data(self.host) and plan.operation is not Operation.ROLLBACK_FOR_RESTORE:
             raise way_back.cannot_restore_data(problem)
@@ -384,7 +389,7 @@ class VersionVerifier(Part):
         target = self.layout.target
         tried = self.record.section(VersionSection).restored
         if not self.attempt.is_restored:
-            keeps_data = plan.keeps_data and not is_reverted(plan)
+            keeps_data = find_occasion(self.attempt).keeps_data
             return repair_command(self.host, plan.backup, restores_data=not keeps_data)
         if plan.keeps_data:
             return rollback_command(plan.to_version, target, restores_data=way_back.may_have_data(self.host))

@@ -268,6 +268,17 @@ def has_kept_data(host: Host, version: str) -> bool:
     return False
 
 
+def can_restore_kept_data(host: Host, version: str) -> bool:
+    """Like `has_kept_data`, but raise RejectedError if a later attempt has replaced that backup."""
+    if not has_kept_data(host, version):
+        return False
+    backup = read_manifest(host.layout.backup(version))
+    others = [other for path in host.layout.backups.glob("[!.]*") if (other := read_manifest(path)) and other != backup]
+    if backup and others and backup.number > max(other.number for other in others):
+        raise RejectedError(f"A later attempt has replaced the backup of {version}, which now has only today's data")
+    return True
+
+
 def _has_gone_back(record: Record) -> bool:
     return record.phase is Phase.ROLLED_BACK and not (is_reverted(record.plan) or record.ended_unchanged)
 

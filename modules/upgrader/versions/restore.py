@@ -62,27 +62,17 @@ class Restore(Part):
         super().__init__(attempt)
         self._known = known
         self._path = backup_to_restore(self.layout, self.record)
-        self._occasion = occasion_of(self.record)
-        if self._occasion is Occasion.FAILURE and not self._is_own(read_manifest(self._path)):
-            self._occasion = Occasion.FALLBACK
+        self._occasion = find_occasion(attempt)
         self._changed_roles: set[str] = set()
         """The roles in which this restore has had a path to write or remove."""
         self._is_incomplete = False
         """Whether it has had to leave out a place."""
 
-    def _is_own(self, backup: Backup | None) -> bool:
-        """Return whether this attempt has made the backup, with the data. No other may rewind the data unasked."""
-        if backup is None or backup.lacks_data:
-            return False
-        # A manual upgrade begins with its backup, and leaves no key in it.
-        is_unmarked = not backup.attempt and (self.record.kept if self.plan.is_rollback else not self.plan.job)
-        return bool(is_unmarked) or backup.attempt == self.attempt.key or backup.paths is None
-
     def _rewind_for_fallback(self, first: Plan) -> None:
         """Give a fallback the data of the first backup, since the versions that were tried may have harmed it."""
         path = first_backup(self.layout, first)
         backup = read_manifest(path)  # Its data may be intact even if its program or its settings are damaged.
-        is_wanted = (first.is_rollback and not is_reverted(first)) or self._is_own(backup)
+        is_wanted = (first.is_rollback and not is_reverted(first)) or _is_own(self.attempt, backup)
         if backup is None or not is_wanted or self.record.section(VersionSection).saved == RUNNING:
             return
         with contextlib.suppress(RejectedError):  # If it is not, the data stays as it is.
@@ -364,6 +354,25 @@ class Restore(Part):
         finally:
             if aside.is_incomplete:
                 self.record = self.record.with_section(VersionSection, aside_incomplete=True)
+
+
+def _is_own(attempt: Attempt, backup: Backup | None) -> bool:
+    """Return whether this attempt has made the backup, with the data. No other may rewind the data unasked."""
+    if backup is None or backup.lacks_data:
+        return False
+    record = attempt.record
+    # A manual upgrade begins with its backup, and leaves no key in it.
+    is_unmarked = not backup.attempt and (record.kept if record.plan.is_rollback else not record.plan.job)
+    return bool(is_unmarked) or backup.attempt == attempt.key or backup.paths is None
+
+
+def find_occasion(attempt: Attempt) -> Occasion:
+    """Return `occasion_of` the record, unless the backup on the disk is not the one that the attempt has made."""
+    occasion = occasion_of(attempt.record)
+    if occasion is not Occasion.FAILURE:
+        return occasion
+    backup = read_manifest(backup_to_restore(attempt.host.layout, attempt.record))
+    return occasion if _is_own(attempt, backup) else Occasion.FALLBACK
 
 
 def occasion_of(record: Record) -> Occasion:

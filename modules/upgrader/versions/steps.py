@@ -188,7 +188,7 @@ async def _check_build(installer: Installer, step: Step) -> tuple[str, CheckFail
 
 def _restores_kept_data(step: Step) -> bool:
     """Return whether a person asks for the backup's data after a rollback that has kept today's."""
-    return step.task.spec.restores_data and planning.has_kept_data(step.host, step.version)
+    return step.task.spec.restores_data and planning.can_restore_kept_data(step.host, step.version)
 
 
 def _has_work_at_version(installer: Installer, step: Step) -> bool:

@@ -33,9 +33,10 @@ def check_way_back(host: Host, backup: Backup, *, keeps_data: bool, is_automatic
         raise RejectedError(f"The backup of {backup.version} has no data; leave out --restore-data")
     if not may_have_data(host):
         return []
-    if keeps_data and host.is_healthy():
-        if not host.installed_or_none():
-            raise cannot_keep_data(f"{host.layout.executable} reports no version")
+    must_save = keeps_data and needs_whole_backup(host, is_automatic=is_automatic, is_healthy=host.is_healthy())
+    if keeps_data and host.is_healthy() and not host.installed_or_none():
+        raise cannot_keep_data(f"{host.layout.executable} reports no version")
+    if must_save:
         try:
             restorable.check_paths(host)
         except RejectedError as error:
@@ -46,9 +47,14 @@ def check_way_back(host: Host, backup: Backup, *, keeps_data: bool, is_automatic
     need = f"{host.layout.backups} needs {math.ceil(lacking / 1_000_000)} MB more free space"
     if not keeps_data:
         raise cannot_restore_data(need)
-    if is_automatic and host.is_healthy():
+    if must_save:
         raise cannot_keep_data(need)
     return [f"the data stays, but gets no backup, because {need}"]
+
+
+def needs_whole_backup(host: Host, *, is_automatic: bool, is_healthy: bool) -> bool:
+    """Return whether a rollback that keeps the data must save it first. Only a person or an outage justifies less."""
+    return is_automatic and is_healthy and bool(host.layout.data)
 
 
 def cannot_keep_data(cause: str) -> RejectedError:

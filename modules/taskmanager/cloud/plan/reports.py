@@ -195,7 +195,7 @@ def _apply_final_report(
     remarks = reported_remarks(report)
     if phase == SUCCESSFUL and remarks:
         reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])
-    if code == ReasonCode.ROLLED_BACK and (command := _restore_command(job)):
+    if code == ReasonCode.ROLLED_BACK and (command := _restore_command(job, entry.node_name)):
         reason = write_message(codes.one_line(reason), (), ending=f"if the data is the cause, run: {command}")
     # A new success counts only after the Node's verification. Until then the entry keeps its phase.
     if phase == SUCCESSFUL and entry.phase != SUCCESSFUL and verifies(job.spec):
@@ -216,7 +216,7 @@ def _apply_final_report(
     )
 
 
-def _restore_command(job: NodeUpgradeJob) -> str:
+def _restore_command(job: NodeUpgradeJob, node: str) -> str:
     """Return the command that asks for the backups' data, if this job is a rollback that keeps today's."""
     spec = job.spec
     rollback = spec.rollback_keeping_data or spec.rollback
@@ -224,7 +224,7 @@ def _restore_command(job: NodeUpgradeJob) -> str:
         return ""
     if rollout := owner_of(job.metadata):
         return f"beehive rollout undo {rollout} --restore-data"
-    return f"beehive job rollback {rollback.job or 'JOB'} --restore-data"
+    return f"beehive job rollback {rollback.job or 'JOB'} --nodes {node} --restore-data"
 
 
 def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:

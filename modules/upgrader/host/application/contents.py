@@ -31,11 +31,16 @@ CODE_SUFFIXES = (
     *(".jar", ".beam", ".dll", ".so"),
 )
 _LOADED_SUFFIXES = (*CODE_SUFFIXES, ".class", ".ez", ".node", ".pyc", ".ts", ".war", ".wasm", ".whl")
+_FORMAT = r"\.(?:json|properties|toml|xml|ya?ml)$"
 _SETTINGS = re.compile(
-    r"(?:^|/)(?:conf|config|etc|settings)(?:\.d)?/"
-    r"|(?:^|/)(?:config|configuration|settings|appsettings|application)\.\w+$"
-    r"|\.(?:cfg|conf|env|htaccess|htpasswd|ini)$"
-    r"|^(?!pyproject\.|pnpm-)[^/]+\.(?:properties|toml|ya?ml)$"
+    r"\.(?:cfg|conf|env|htaccess|htpasswd|ini)$"
+    rf"|(?:^|/)(?:conf|config|etc)(?:\.d)?/(?:[^/.]+$|.*{_FORMAT})"
+    rf"|(?:^|/)(?:config|configuration|settings|appsettings|application){_FORMAT}"
+    r"|^[^/]+\.(?:properties|toml|ya?ml)$"
+)
+_PART_OF_CODE = re.compile(
+    r"(?:^|/)(?:assets|i18n|locales?|public|static|templates|views)/"
+    r"|(?:^|/)(?:build|openapi|pnpm-[a-z]+|pyproject|swagger|version)\.\w+$"
 )
 _LIBRARY = re.compile(r"(?:^|/)(?:node_modules|site-packages)/|\.so\.[0-9]")
 _SECOND_NS = 1_000_000_000
@@ -85,7 +90,7 @@ def is_code(name: str, place: str) -> bool:
 
 def looks_like_settings(path: str) -> bool:
     """Return whether the name of a file in an application, or that of a directory above it, is usual for settings."""
-    return bool(_SETTINGS.search(path))
+    return bool(_SETTINGS.search(path)) and not _PART_OF_CODE.search(path)
 
 
 def only_looks_like_code(name: str, place: str) -> bool:

@@ -122,6 +122,19 @@ def test_data_can_be_restored_once_after_an_undo_that_has_kept_it(sim):
         undo_restoring_data(sim.rollout)
 
 
+def test_data_is_restored_only_on_the_nodes_that_an_incomplete_undo_has_left(sim):
+    complete(sim)
+    sim.refusals["edge-1"] = {"reason": "the schema is too new"}
+    request(sim, actions.undo)
+    assert versions(sim) == [OLD, NEW, OLDER]
+    del sim.refusals["edge-1"]
+
+    request(sim, undo_restoring_data)
+
+    assert [spec.node_names for spec in rollback_specs(sim) if spec.restores_data] == [("edge-1",)]
+    assert versions(sim) == [OLD, OLD, OLDER]
+
+
 def test_incomplete_undo_is_continued_in_the_same_way(sim):
     complete(sim)
     sim.online.remove("edge-1")

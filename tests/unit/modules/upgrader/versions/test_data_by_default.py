@@ -1,6 +1,7 @@
 """Only an upgrade that fails its own verification restores data unasked, and no rollback loses any for want of room."""
 
 import uuid
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.versions import planning, way_back
+from modules.upgrader.versions.restore import Restore
 from tests.support.upgrader.broker import FIRST, SECOND, THIRD, Broker, last_notes, put
 
 QUEUE, FLAGS = "var/lib/broker/queue", "var/lib/kubelet/kubeadm-flags.env"
@@ -192,3 +194,44 @@ def test_broken_program_goes_back_although_it_cannot_be_saved(tmp_path):
     assert run_attempt(host, plan).ok
 
     assert (host.memory.running, (tmp_path / QUEUE).read_text()) == (FIRST, "new")
+
+
+def test_person_can_go_back_although_the_database_is_damaged(tmp_path):
+    put(tmp_path / QUEUE, "old")
+    host = Broker(tmp_path, database=f"/{QUEUE}")
+    assert host.upgrade().ok
+    damaged = put(tmp_path / QUEUE, b"SQLite format 3\0" + b"\xff" * 500).read_bytes()
+
+    host.roll_back(keeps_data=True)
+
+    assert (host.memory.running, (tmp_path / QUEUE).read_bytes()) == (FIRST, damaged)
+
+
+def test_target_without_data_is_rolled_back_automatically_on_a_full_disk(tmp_path, full_disk):
+    host = Broker(tmp_path)
+    assert host.upgrade().ok
+
+    host.roll_back(keeps_data=True, origin=BY_ROLLOUT)
+
+    assert (host.memory.running, last_notes(host)) == (FIRST, [])
+
+
+def test_backup_that_was_replaced_since_the_rollback_is_not_taken_for_the_earlier_data(tmp_path):
+    host = upgraded(tmp_path, data="damaged")
+    assert host.roll_back(keeps_data=True).ok
+    assert planning.can_restore_kept_data(host, FIRST)
+
+    host.back_up(FIRST)
+
+    with pytest.raises(RejectedError, match="has replaced the backup"):
+        planning.can_restore_kept_data(host, FIRST)
+
+
+def test_attempt_without_its_own_backup_does_not_advise_that_backups_data(tmp_path, monkeypatch):
+    host = upgraded(tmp_path)
+    plan = replace(planning.manual_upgrade(host, uuid.uuid4().hex, FIRST, SECOND, host.program.digest()), job="late")
+    monkeypatch.setattr(Restore, "_restore", Mock(side_effect=OSError(5, "Input/output error")))
+
+    result = run_request(host, replace(request_of(plan, host.config), undo=True, revert=True))
+
+    assert result.reason.endswith(f"--historical-version {FIRST}")

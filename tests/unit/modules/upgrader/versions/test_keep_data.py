@@ -21,6 +21,7 @@ from tests.support.upgrader.migrations import migrating
 
 DATA, SPOOL, CONFIG, UNIT = "/var/lib/broker", "/srv/spool", "/etc/broker.conf", "/etc/systemd/system/broker.service"
 ALL = {"database": DATA, "files": (f"{SPOOL}/*",), "config": CONFIG}
+ON_FAILURE = Installation(rollout="north", rollback=True)
 OF_DATA, OF_RELEASE = (f"{DATA}/queue", f"{SPOOL}/1"), (CONFIG, UNIT)
 
 
@@ -134,13 +135,12 @@ def test_older_backup_is_never_restored_even_if_neither_version_runs(tmp_path):
     assert (host.installed(), contents(tmp_path, OF_DATA)) == (THIRD, {"newest"})
 
 
-@pytest.mark.parametrize("obstacle", ["no space for onFailure", "damaged database", "no version"])
-def test_rollback_is_refused_before_the_stop_without_a_way_back(tmp_path, monkeypatch, obstacle):
+@pytest.mark.parametrize("obstacle", ["no space", "damaged database", "no version"])
+def test_automatic_rollback_is_refused_before_the_stop_without_a_way_back(tmp_path, monkeypatch, obstacle):
     host = upgraded(tmp_path, database=f"{DATA}/queue", config=CONFIG)
-    plan = plan_keeping_data(host)
-    if obstacle == "no space for onFailure":
+    plan = replace(plan_keeping_data(host), origin=ON_FAILURE)
+    if obstacle == "no space":
         monkeypatch.setattr(way_back, "disk_free", lambda _: 0)
-        plan = replace(plan, origin=Installation(rollout="north", rollback=True))
     elif obstacle == "no version":
         monkeypatch.setattr(host, "installed_or_none", lambda: "")
     else:
@@ -150,11 +150,11 @@ def test_rollback_is_refused_before_the_stop_without_a_way_back(tmp_path, monkey
     assert (result.ok, host.memory.starts, host.memory.running) == (False, [FIRST, SECOND], SECOND)
 
 
-def test_rollback_is_cancelled_if_the_data_cannot_be_saved_after_the_stop(tmp_path):
+def test_automatic_rollback_is_cancelled_if_the_data_cannot_be_saved_after_the_stop(tmp_path):
     host = upgraded(tmp_path, database=f"{DATA}/queue", config=CONFIG)
     damaged = b"SQLite format 3\0" + b"\xff" * 500
     host.memory.on_stop = lambda: [put(tmp_path / DATA[1:] / name, damaged) for name in ("queue", "queue-shm")]
-    assert "Keeping the data needs a backup" in roll_back(host).reason
+    assert "Keeping the data needs a backup" in host.roll_back(keeps_data=True, origin=ON_FAILURE).reason
     assert (host.memory.starts, contents(tmp_path, [CONFIG])) == ([FIRST, SECOND, SECOND], {"new"})
 
 

@@ -238,6 +238,7 @@ def test_file_that_was_deleted_and_then_written_again_stays_in_a_rollback(shop):
     [
         *((path, True) for path in ("conf/users.xml", "app.ini", ".env", "settings.json", "shop.yaml")),
         *((path, False) for path in ("package.json", "pyproject.toml", "config/routes.js", "locale/en.yaml")),
+        *((path, False) for path in ("views/settings.html", "locales/en/settings.json", "version.properties")),
     ],
 )
 def test_first_upgrade_keeps_a_differing_file_only_if_it_looks_like_settings(tmp_path, path, is_kept):
