@@ -97,7 +97,7 @@ def test_upgrade_of_a_release_is_undone(tmp_path, running, earlier, shape, is_us
     if is_used:
         put(plugin, "mine")
 
-    output = keadm((sys.executable,), "rollback", "edge")
+    output = keadm((sys.executable,), "rollback", "edge", "--restore-data")
 
     if is_used:
         assert plugin.read_text() == "mine"

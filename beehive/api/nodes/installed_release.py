@@ -11,7 +11,7 @@ FAILED = "Failed"
 DECLINED = "Declined"
 """The host's administrator refused, the host is newer or lacks the target, or it declines only for now."""
 TEMPORARY = "temporary fault: "
-"""The prefix of the message of a failed check that a rollout should repeat. An older cloud counts it as a failure."""
+"""The prefix of the message of a failed check that a rollout should repeat. A plain job shows it in its failure."""
 
 
 class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):

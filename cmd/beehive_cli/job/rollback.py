@@ -64,17 +64,7 @@ def select(
     nodes, if a named node cannot be rolled back, or if there is nothing to roll back.
     """
     job_name = reference(job)
-    work = work_of(job.spec)
-    if work and not isinstance(work, ConfigUpdate):
-        raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
-    if work and job.spec.rollback:
-        raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
-    if work and restores_data:
-        raise RejectedError(f"Job {job_name} has changed only settings; leave out --restore-data.")
-    if not (ended(job) or job.spec.suspend or job.spec.abort):
-        rollout = owner_of(job.metadata)
-        stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
-        raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
+    _check_reversible(job, restores_data=restores_data)
     entries = {entry.node_name: entry for entry in job.status.node_status or ()}
     selection = Selection({}, {}, restores_data)
     upgraded = [name for name, entry in entries.items() if _was_upgraded(entry)]
@@ -91,6 +81,22 @@ def select(
     inventories = (inventory_of(nodes[name]) for name in selection.versions)
     is_each_old = all(takes_settings_for_data(inventory, job.spec.target) for inventory in inventories)
     return selection._replace(has_old_kubelets=is_each_old)
+
+
+def _check_reversible(job: NodeUpgradeJob, *, restores_data: bool) -> None:
+    """Raise RejectedError if the job is of a kind that has no such rollback, or can still start nodes."""
+    job_name = reference(job)
+    work = work_of(job.spec)
+    if work and not isinstance(work, ConfigUpdate):
+        raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
+    if work and job.spec.rollback:
+        raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
+    if work and restores_data:
+        raise RejectedError(f"Job {job_name} has changed only settings; leave out --restore-data.")
+    if not (ended(job) or job.spec.suspend or job.spec.abort):
+        rollout = owner_of(job.metadata)
+        stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
+        raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
 
 
 def _was_upgraded(entry: NodeEntry) -> bool:

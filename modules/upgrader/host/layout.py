@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from modules.upgrader.config import Config
+from modules.upgrader.config import Config, Target
 from modules.upgrader.earlier.names import DATABASE_COPY_SUFFIX
 from modules.upgrader.host.names import checked_name, checked_version
 from modules.upgrader.presets import PRESETS, preset_of
@@ -15,6 +15,13 @@ RELEASE = "release"
 """The name of an application's directory within a staging directory."""
 JOBS_DROP_IN = "99-beehive"
 """The name, without its suffix, of the drop-in that configuration jobs write."""
+
+
+def _settings_among_files(target: Target) -> tuple[str, ...]:
+    """Return those of the target's `files` that are settings, as all of a preset's own are."""
+    preset = PRESETS.get(preset_of(target))
+    of_preset = (path for path in target.files if preset and path in preset.target.files)
+    return tuple(dict.fromkeys((*target.config_files, *of_preset)))
 
 
 class Layout:
@@ -80,10 +87,7 @@ class Layout:
         # `data_patterns` are the target's `files`. `file_patterns` adds the companions, which are backed up in the same
         # way.
         self.data_patterns = config.target.files
-        preset = PRESETS.get(preset_of(config.target))
-        of_preset = (path for path in config.target.files if preset and path in preset.target.files)
-        # Those of the `files` that are settings, as all of a preset's own are.
-        self.config_patterns = tuple(dict.fromkeys((*config.target.config_files, *of_preset)))
+        self.config_patterns = _settings_among_files(config.target)
         # What the target names as its data. Only a failed upgrade or a person's request restores that.
         data_files = (path for path in config.target.files if path not in self.config_patterns)
         self.data = tuple(filter(None, (config.target.database, *data_files)))

@@ -1,6 +1,7 @@
 """The rows for hooks, reboots and backups, which are decided on an in-memory host."""
 
 import os
+import shutil
 from pathlib import Path
 from unittest import mock
 
@@ -87,6 +88,15 @@ def check_paths(root, target=WITH_DATA, files=None):
     host = a_host(root, target, {DATA: "1"} if files is None else files)
     restorable.check_paths(host)
     return "; ".join(map(str, restorable.path_remarks(host)))
+
+
+@with_directory
+def find_database(root, files=None):
+    target = replace(FILE, service="app", executable="/srv/app/program", database="/srv/rows/app.db")
+    host = a_host(root, target)
+    shutil.rmtree(root / "srv/rows")
+    lay(root, {"srv/rows/app.db": "1"} if files is None else files)
+    restorable.check_database_exists(host)
 
 
 @with_directory
@@ -223,6 +233,11 @@ ROWS = [
         "a named path", check_paths, {},
         LOCAL, missing={"files": {}}, empty={"target": replace(FILE, files=("/srv/app/*.db",))},
         stale={"files": {"srv/app/data": Path("gone")}}, refused={"files": {"srv/app/data": Path("data")}},
+    ),
+    row(
+        "restorable.check_database_exists", "the database's path", find_database, {},
+        "an empty directory is that of a service that has stored nothing yet",
+        missing={"files": {}}, stale={"files": {"srv/rows": Path("gone")}},
     ),
     row(
         "restorable.check_no_member_data", "a named path of an etcd server", check_server, {},

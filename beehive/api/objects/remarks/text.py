@@ -104,5 +104,5 @@ def _shortened_cause(cause: str, room: int) -> str:
 
 
 def write_temporary_fault(cause: str) -> str:
-    """Return the message of a failed check by which a cloud up to 0.8.0 knows that the fault may pass."""
+    """Return the message of a failed check which tells its reader that the fault may pass."""
     return TEMPORARY + cause

@@ -310,7 +310,7 @@ class Survey:
         if self._old.is_found:
             if tree.only or (is_program and not self._may_be_edited(path)):  # The target says whose these are.
                 return True
-            if not is_program and looks_like_settings(path) and not tree.is_code(path):
+            if self._holds_settings(path):
                 self.edited.append(path)
                 return False
             problem = _MAY_BE_DATA if is_database(tree.at(path)) else None
@@ -323,6 +323,9 @@ class Survey:
             problem = self._conflict(path)
         (self._problems[problem] if problem else self.overwritten).append(path)
         return True
+
+    def _holds_settings(self, path: str) -> bool:
+        return path != self.tree.program and looks_like_settings(path) and not self.tree.is_code(path)
 
     def _may_be_edited(self, program: str) -> bool:
         """Return whether the program is a script. Nobody keeps settings in a binary."""

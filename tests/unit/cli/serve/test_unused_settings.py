@@ -146,7 +146,7 @@ def test_doctor_and_the_agent_say_the_same(settings, capsys, caplog, monkeypatch
         (spec,) = (one for one in arrange(loaded) if one.name == "upgrader")
         assert spec.edge(loaded["upgrader"], Environment(), None)._invalid == source.invalid
 
-    monkeypatch.setattr(serve.runtime, "run", start)
+    monkeypatch.setattr(serve.process, "run", start)
     serve.serve("edge", file, (), {}, trace=False)
     assert caplog.messages == [one["message"] for one in found]
 

@@ -1,7 +1,6 @@
-"""A host says as data whether a failed check may pass. The prefix in its message is only for releases up to 0.8.0."""
+"""A host says as data whether a failed check may pass. The prefix in its message is only for people."""
 
 import pytest
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from beehive.api.objects.noderollout import ROLLOUT_LABEL, UID_LABEL
@@ -22,13 +21,11 @@ def merged(report):
     return entry.phase, entry.reason_code, entry.reason
 
 
-@pytest.mark.parametrize(
-    "changes", [{}, {"temporary": UNSET}, {"reason": "no registry"}], ids=["today", "an older agent", "no prefix"]
-)
+@pytest.mark.parametrize("changes", [{}, {"reason": "no registry"}], ids=["prefix", "no prefix"])
 def test_temporary_fault_is_retried(changes):
     report = final(ATTEMPT, "TemporaryFailure", "no registry")
 
-    assert (report.code, report.reason) == ("CheckFailed", "temporary fault: no registry"), "for an older cloud"
+    assert (report.code, report.reason) == ("CheckFailed", "temporary fault: no registry")
     assert merged(replace(report, **changes)) == ("Skipped", "TemporaryFailure", "no registry")
 
 

@@ -378,7 +378,7 @@ async def test_rollback_job_sends_each_host_its_own_version(cluster):
         cluster.report_node("b", NEW, ready=False)
         cluster.apply("a", "b", version=OLD, concurrency=2, rollback=Rollback(node_versions={"b": "v1.21.0"}))
         await cluster.advance()
-        specs = [(one.spec.version, one.spec.rollback) for one in sent(cluster, StartTask)]
+        specs = [(one.spec.version, one.spec.from_backup) for one in sent(cluster, StartTask)]
         assert specs == [(OLD, True), ("v1.21.0", True)]
         cluster.report_node("b", "v1.21.0")
         await succeed(cluster, from_version=NEW, to_version=OLD)

@@ -27,7 +27,7 @@ WARNING = RemarkCode.FOUND_REPLACED.of(("bin/shop", *EDITED))
 @pytest.fixture
 def shop(tmp_path):
     """Return a host after the first upgrade of a directory, which has overwritten three of the user's six files."""
-    host = Shop(tmp_path)
+    host = Shop(tmp_path, database="")
     host.lay(dict.fromkeys((*EDITED, *OWN), "the user's"))
     assert run_attempt(host, host.stage_release(SECOND, dict.fromkeys(EDITED, "new"))).step == "Upgrade"
     return host

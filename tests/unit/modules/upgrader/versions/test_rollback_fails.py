@@ -79,7 +79,7 @@ def test_intact_backup_is_suggested(
     assert host.layout.database.read_text() == "9\n"
     host.layout.database.write_text("6")
     make_backup(host.host.files, host.layout, OLD, source=host.layout.backup(OLD) / "edgecore")
-    assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--dry-run") == 0
+    assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--restore-data", "--dry-run") == 0
     assert "edgecore.db (not the backup's, but the copy of 2" in capsys.readouterr().out
     assert typed(host, error_message) == 0
     assert host.runs() == OLD
