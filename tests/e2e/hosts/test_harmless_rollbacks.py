@@ -79,7 +79,7 @@ def test_other_processes_live_on_and_block_nothing(host):
 def test_requested_rollback_kills_the_workers_only_of_a_release_that_has_failed(host):
     host.serve(release(V1), "KillMode=process")
     assert host.job(V2, release(V2, worker="idles")).startswith("Upgrade True")
-    code, output = host.keadm("rollback", "edge")
+    code, output = host.keadm("rollback", "edge", "--restore-data")
     healthy_worker = host.worker_of(V2)
     assert (code, f"during the restore: broker (pid {healthy_worker})" in output) == (0, True), output
     assert host.job(V3, release(V3, worker="writes")).startswith("Upgrade True")

@@ -65,7 +65,7 @@ def test_detected_and_own_targets_are_upgraded_and_recovered_in_order(host):
 
     host.machine.path(ENVIRONMENT).write_text("K3S_TOKEN=new\n")
     shell(host, "beehive keadm rollback edge --target k3s-agent")
-    assert host.machine.path(ENVIRONMENT).read_text() == "K3S_TOKEN=old\n"
+    assert host.machine.path(ENVIRONMENT).read_text() == "K3S_TOKEN=new\n", "a later edit by hand is kept"
     status = shell(host, "beehive edge status")
     assert f"{OLD}, k3s-agent.service active" in status
     assert "v1.23.0, broker.service active" in status

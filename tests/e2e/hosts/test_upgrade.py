@@ -162,7 +162,7 @@ def test_rollback_restores_migrated_data(edge: Make, tmp_path: Path) -> None:
     host.upgrade()
     assert host.until_result().result
     assert schema(host) == 9
-    back = host.machine.try_run("/usr/local/bin/keadm", "rollback", "edge", timeout=120)
+    back = host.machine.try_run("/usr/local/bin/keadm", "rollback", "edge", "--restore-data", timeout=120)
     assert back.returncode == 0, back.stderr + host.explain()
     assert host.running() == OLD
     assert schema(host) == 8
