@@ -104,7 +104,11 @@ def test_release_that_fills_the_disk_is_rolled_back(tmp_path, mount, filled, apa
         space_for_records = put(root / "spare", "x" * 50_000)
         host.memory.on_crash()
         space_for_records.unlink()
-        result = host.roll_back()
+        assert "MB more free space" in host.roll_back().reason, "today's data would be in no file"
+        assert host.memory.starts == [FIRST, SECOND]
+        result = host.roll_back(keeps_data=True)
+        assert (result.code, host.memory.running, (data / "0").read_text()) == ("RolledBack", FIRST, "small")
+        return
     assert (result.code, host.memory.running) == ("RolledBack", FIRST), result.reason
     assert differences(tmp_path / "copy", data) == ""
     assert shutil.disk_usage(root).free >= MB
@@ -150,8 +154,8 @@ def test_other_volume_that_hides_saved_files_is_refused(tmp_path, mount, before,
     if before == "another volume":
         mount(tmp_path / place, "ext4", 8)
     queue = put(tmp_path / "srv/broker/data/queue", "old")
-    config = put(tmp_path / "etc/broker", "old")
-    host = Broker(tmp_path, database="/srv/broker/data", config="/etc/broker")
+    other = put(tmp_path / "etc/broker", "old")
+    host = Broker(tmp_path, database="/srv/broker/data", files=("/etc/broker",))
     assert host.upgrade().ok
     if "0.5.0" in before:
         manifest = json.loads((host.layout.backup(FIRST) / "manifest.json").read_text())
@@ -162,14 +166,14 @@ def test_other_volume_that_hides_saved_files_is_refused(tmp_path, mount, before,
         (tmp_path / "disk").unlink()
     mount(tmp_path / place, "ext4", 8)
     video = put(queue.with_name("video"), "recorded")
-    put(config, "new")
+    put(other, "new")
     with pytest.raises(RejectedError, match=f"/{place} is not the volume that was backed up"):
         dry_run.rollback(host, FIRST)
     assert not host.roll_back().ok
     assert host.memory.starts == [FIRST, SECOND]
     host.memory.running = ""
     assert host.roll_back().code == "RollbackFailed"
-    assert (host.memory.running, config.read_text(), video.read_text()) == (FIRST, "old", "recorded")
+    assert (host.memory.running, other.read_text(), video.read_text()) == (FIRST, "old", "recorded")
 
 
 def test_service_that_has_moved_to_another_volume_can_be_rolled_back_with_todays_data(tmp_path, mount):
@@ -279,7 +283,7 @@ def test_capability_returns_from_a_backup_directory_without_attributes(tmp_path)
 @pytest.mark.parametrize(("megabytes", "fits"), [(7.5, False), (5, True)])
 def test_copy_of_a_release_leaves_room_on_a_small_volume(tmp_path, mount, megabytes, fits):
     mount(tmp_path / "opt/shop", "tmpfs", 8)
-    shop = Shop(tmp_path)
+    shop = Shop(tmp_path, database="")
     result = run_attempt(shop, shop.stage_release(SECOND, {"lib/large": "x" * int(megabytes * MB)}))
     assert (shop.memory.starts[-1] == SECOND, "free on /opt/shop" in result.reason) == (fits, not fits)
 

@@ -74,6 +74,8 @@ def test_rollback_replaces_the_symlink_and_not_its_destination(tmp_path, home, p
     if rollback == "requested":
         redirect()
         host = Broker(tmp_path, **SETTINGS)
+        if replaced == "etc/broker":
+            assert f"An edit of {CONFIG} collides" in host.roll_back().reason
         result = host.roll_back()
     assert state(private) == before
     assert (result.code, host.memory.running) == ("RolledBack", FIRST), result.reason
@@ -87,6 +89,8 @@ def test_backup_of_an_earlier_release_is_not_written_through_a_symlink(tmp_path,
     assert host.upgrade().ok
     as_of_earlier_release(host)
     link_as_user(home / replaced, private if "/" in replaced else private.parent)
+    if replaced == "etc/broker":
+        assert f"An edit of {CONFIG} collides" in Broker(tmp_path, **SETTINGS).roll_back().reason
     result = Broker(tmp_path, **SETTINGS).roll_back()
     assert state(private) == before
     assert (result.ok and not result.reason) == ("/" in replaced), result.reason
@@ -123,10 +127,10 @@ def test_named_path_that_leads_to_a_file_of_root_fails_the_check_until_root_owns
 def test_users_symlinks_to_their_own_files_are_followed(tmp_path, home):
     for name in ("bin/broker", "etc/broker"):
         link_as_user(home / name, (home / name).rename(home / f"{name}-1"))
-    host = Broker(tmp_path, **SETTINGS)
-    assert host.upgrade().step == "Upgrade"
+    settings = SETTINGS | {"config": "", "database": CONFIG}
+    assert Broker(tmp_path, **settings).upgrade().step == "Upgrade"
     put(home / "etc/broker-1", "new")
-    assert Broker(tmp_path, **SETTINGS).roll_back().ok
+    assert Broker(tmp_path, **settings).roll_back().ok
     assert [(home / name).read_text() for name in ("bin/broker-1", "etc/broker-1")] == [f"{FIRST} good", "old"]
     assert (home / "bin/broker").is_symlink()
 

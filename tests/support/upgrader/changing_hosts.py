@@ -124,7 +124,7 @@ class ChangingCase(Case):
         ]
         by_path = {self.root / name[1:].removesuffix("/*"): name for name in alone}
         path = self.choose(path for path in by_path if path.exists() and self.is_free(path.resolve()))
-        if path is None or not self.is_requested or path.lstat().st_uid == USER:
+        if path is None or not self.is_requested or path.resolve().is_relative_to((self.root / OF_ROOT).parent):
             return False
         name = by_path[path]
         self.settings = {key: "" if value == name else value for key, value in self.settings.items()}
@@ -243,6 +243,8 @@ class ChangingCase(Case):
                 self.history.append("release is down")
                 self.host.memory.running = ""
             result = self.host.roll_back(SECOND)
+            if "roll back a second time" in result.reason:
+                result = self.host.roll_back(SECOND)
         self.judge(result)
 
     def run_failing_release(self):

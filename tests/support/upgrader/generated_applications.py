@@ -58,7 +58,7 @@ class Case:
         self.history = [self.shape]
         self.home, self.top = (self.root / place for place in SHAPES[self.shape])
         self.releases, self.published, self.left = {}, set(), {}
-        self.stores, self.waived, self.told = [], set(), []
+        self.stores, self.waived, self.told, self.edited = [], set(), [], set()
 
     def chance(self, share):
         return self.random.random() < share
@@ -296,7 +296,9 @@ class Case:
         try:
             dry_run.rollback(self.host, version, keeps_data=keeps_data)  # The command and a job check this first.
         except RejectedError as refusal:
-            return refusal
+            if "roll back a second time" not in refusal.reason:
+                return refusal
+            assert not self.host.roll_back(version, keeps_data=keeps_data).ok
         return self.host.roll_back(version, keeps_data=keeps_data)
 
     def attempt(self, action, failing):
@@ -355,7 +357,9 @@ class Case:
             self.judge(step, running)
             self.judge_arrangement(step)
             way_back = way_back if fails else old
+            verified = self.view()
             self.use()
+            self.edited |= {path for path, _ in verified.items() ^ self.view().items()}
 
     def judge(self, step, running):
         view = self.view()
@@ -364,6 +368,9 @@ class Case:
         rewound = {"good": [], "keep": [path for path in self.configuration if path in saved]}.get(step, saved)
         excluded = self.named("exclude")
         staying = (*excluded, *self.stores) if step == "keep" else excluded
+        # A requested rollback may keep what the user has changed in the settings since an upgrade.
+        edits = (path for path in self.edited if is_below(path, self.configuration) and step in ("rollback", "keep"))
+        staying = (*staying, *(path for path in edits if view.get(path) == self.before.get(path)))
         is_rewound = lambda path: is_below(path, rewound) and not is_below(path, staying)  # noqa: E731
         for path in filter(is_rewound, {*view, *self.left.get(running, ())}):
             assert view.get(path) == self.left[running].get(path), f"not rewound: {path} has {view.get(path)!r}"

@@ -87,8 +87,11 @@ class Case:
             settings["config"] = self.named(
                 self.random.choice(("/etc/default/broker", "/etc/manifest.json", "/etc/db"))
             )
+        self.configuration = list(self.data)
         if self.chance(0.7):
             settings["database"] = self.named(self.random.choice(("/var/lib/db", "/var/lib/broker")))
+            if not self.data[-1].exists():  # The upgrade would be refused for a mistyped path.
+                self.file(self.data[-1])
         files = [self.named(f"/srv/{number}/broker") for number in range(self.random.randrange(3))]
         if self.chance(0.5):
             self.patterns.append(self.tree(self.root / "var/spool/broker"))
@@ -189,6 +192,10 @@ class Case:
         inside = (one for place in self.patterns for one in below(place)[1:])
         return [*(one for place in self.data for one in below(place)), *inside]
 
+    def written_paths(self):
+        """Return what a healthy service changes. A change of its settings would be an edit, which a rollback keeps."""
+        return [path for path in self.paths() if not any(map(path.is_relative_to, self.configuration))]
+
     def hard_links(self):
         for number, path in enumerate(filter(is_file, self.paths())):
             with contextlib.suppress(OSError):  # The other name may be on another file system.
@@ -202,8 +209,9 @@ class Case:
 
     def change(self, *, is_bad):
         """Change the data at random. Only a bad release changes a named path's type, its unit, or links to others."""
+        changed = self.paths if is_bad else self.written_paths
         for _ in range(self.random.randrange(1, 8)):
-            path = self.random.choice([*self.paths(), *self.patterns, *(self.data if is_bad else ()), None])
+            path = self.random.choice([*changed(), *self.patterns, *(self.data if is_bad else ()), None])
             if path is None:
                 continue
             if path not in self.patterns and (is_bad or path not in self.data) and self.chance(0.4):
@@ -230,7 +238,7 @@ class Case:
             path.symlink_to(self.root / self.random.choice(("srv/other", "srv/other/db")))
         elif self.has_hard_links and self.chance(0.2):
             with contextlib.suppress(OSError, IndexError):
-                os.link(self.random.choice(list(filter(is_file, self.paths()))), path)
+                os.link(self.random.choice(list(filter(is_file, self.written_paths()))), path)
         elif self.chance(0.6):
             self.anything(path)
 
@@ -244,7 +252,7 @@ class Case:
     def serve(self):
         """Work for a while, and leave dirty pages mapped. A further write to those changes none of the file's times."""
         self.change(is_bad=False)
-        for path in filter(is_file, self.paths()):
+        for path in filter(is_file, self.written_paths()):
             if path.stat().st_size and self.chance(0.3):
                 with path.open("r+b") as file:
                     self.maps.append(mmap.mmap(file.fileno(), 0))

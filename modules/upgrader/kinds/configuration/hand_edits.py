@@ -136,6 +136,11 @@ def _upgrades(layout: Layout, version: str, installed: str) -> dict[str, _Snapsh
     return {}
 
 
+def _is_absent(path: Path) -> bool:
+    """Return whether nothing is in a file's place. What a symlink or a directory has replaced is not deleted."""
+    return not os.path.lexists(path) and not any(parent.is_symlink() for parent in path.parents)
+
+
 def find_edits(host: Host, version: str, installed: str, *, keeps_all: bool = False) -> Edits:
     """Return what a rollback to `version` does with the edits. With `keeps_all`, every change is one."""
     layout = host.layout
@@ -154,9 +159,10 @@ def find_edits(host: Host, version: str, installed: str, *, keeps_all: bool = Fa
         now = today.get(path)
         is_whole = bool(snapshots)
         is_generated = not layout.is_own and Path(path).name in _OF_KUBEADM
+        is_comparable = now is not None or _is_absent(layout.below(path))
         for snapshot, edited in zip(snapshots, later, strict=False):
             before, after = snapshot.after.get(path), edited.get(path)
-            if is_generated:
+            if is_generated or not is_comparable:
                 is_whole &= before == after
             else:
                 wanted, has_all = merge(path, before, after, wanted, today=now, adds_defaults=not layout.is_own)
