@@ -136,8 +136,8 @@ def test_service_that_systemd_only_signals_has_stopped_when_its_process_has_gone
     host.serve(release(V1, saves_for=3), "KillMode=none\nExecStop=/bin/sh -c 'kill $MAINPID'")
     outcome = host.job(V2, release(V2, crashes=True))
     assert (outcome.startswith("RollBack True"), host.data()) == (True, f"saved by {V1}"), outcome
-    (copy,) = host.machine.path(f"/etc/kubeedge/targets/broker/backup/{V1}").glob("file-*-data")
-    assert copy.read_text() == f"saved by {V1}"
+    copies = host.machine.path(f"/etc/kubeedge/targets/broker/backup/{V1}/copies").rglob("*")
+    assert f"saved by {V1}".encode() in [copy.read_bytes() for copy in copies if copy.is_file()]
 
 
 @exhaustive
