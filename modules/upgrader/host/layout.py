@@ -24,6 +24,11 @@ def _settings_among_files(target: Target) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*target.config_files, *of_preset)))
 
 
+def _data_of(target: Target) -> tuple[str, ...]:
+    settings = _settings_among_files(target)
+    return tuple(filter(None, (target.database, *(path for path in target.files if path not in settings))))
+
+
 class Layout:
     """The paths of one host.
 
@@ -89,8 +94,7 @@ class Layout:
         self.data_patterns = config.target.files
         self.config_patterns = _settings_among_files(config.target)
         # What the target names as its data. Only a failed upgrade or a person's request restores that.
-        data_files = (path for path in config.target.files if path not in self.config_patterns)
-        self.data = tuple(filter(None, (config.target.database, *data_files)))
+        self.data = _data_of(config.target)
         self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
         # The records of which files each release has brought, and the renames of an upgrade in progress.
