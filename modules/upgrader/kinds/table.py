@@ -125,7 +125,7 @@ def workflow_of(attempt: Attempt) -> Workflow:
         steps.append((Point.VERIFIED, lambda: _put_back_dropped_values(attempt)))
     workflow = kind_of(layout, plan).workflow(attempt, restorer)
     if isinstance(workflow, ServiceWorkflow):
-        workflow.change.extra_steps += steps
+        workflow.change.extra_steps = [*workflow.change.extra_steps, *steps]
     return workflow
 
 

@@ -64,7 +64,7 @@ def test_updates_are_pruned_without_displacing_the_record_of_an_upgrade(host):
     for attempt in range(KEPT + 2):
         update(host, {"apiVersion": f"v{attempt}"}, attempt)
     assert (len(all_records(host.layout)), len(all_records(host.layout, "ConfigUpdate"))) == (1, KEPT)
-    assert len(list(host.layout.config_copies.iterdir())) == 2 * KEPT
+    assert len(list(host.layout.config_copies.iterdir())) == 2 * KEPT + 1, "with the upgrade's snapshot"
 
 
 def test_option_that_k3s_skips_is_rolled_back(tmp_path):
