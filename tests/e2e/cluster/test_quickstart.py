@@ -90,6 +90,8 @@ def with_settings(edge, upgrader):
         changed["upgrader"][group] = {**changed["upgrader"].get(group, {}), **values}
     settings.write_text(yaml.safe_dump(changed))
     edge.type("systemctl restart beehive-edge")
+    # Until it has connected again, a job would begin with another node.
+    wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
     yield
     settings.write_text(before)
     edge.type("systemctl restart beehive-edge")
