@@ -24,8 +24,7 @@ def _settings_among_files(target: Target) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*target.config_files, *of_preset)))
 
 
-def _data_of(target: Target) -> tuple[str, ...]:
-    settings = _settings_among_files(target)
+def _data_of(target: Target, settings: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(filter(None, (target.database, *(path for path in target.files if path not in settings))))
 
 
@@ -94,7 +93,7 @@ class Layout:
         self.data_patterns = config.target.files
         self.config_patterns = _settings_among_files(config.target)
         # What the target names as its data. Only a failed upgrade or a person's request restores that.
-        self.data = _data_of(config.target)
+        self.data = _data_of(config.target, self.config_patterns)
         self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
         # The records of which files each release has brought, and the renames of an upgrade in progress.
