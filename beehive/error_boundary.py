@@ -46,11 +46,11 @@ class Guard:
 
     __slots__ = ("_about", "_boundary", "error", "incident")
 
-    def __init__(self, seam: ErrorBoundary, about: dict[str, object]) -> None:
+    def __init__(self, boundary: ErrorBoundary, about: dict[str, object]) -> None:
         self.incident = ""
         """The incident ID in the log; empty if the block did not raise."""
         self.error: Exception | None = None
-        self._boundary = seam
+        self._boundary = boundary
         self._about = about
 
     def __enter__(self) -> "Guard":
