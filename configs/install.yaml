@@ -168,7 +168,9 @@ spec:
               failureTolerate:
                 description: 'The share of the job''s nodes that may fail before no
                   further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
-                  such as 10%. It is compared exactly, without rounding. Default 0.1.'
+                  such as 10%. It is compared exactly, without rounding. A host that
+                  has become unhealthy since its change counts until it recovers.
+                  Default 0.1.'
                 type: string
                 default: '0.1'
                 maxLength: 16
@@ -935,6 +937,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     changes:
                       description: The settings that change on this node, each with
                         its old and its new value. Secrets are masked. Large jobs
@@ -1243,7 +1250,8 @@ spec:
                     description: 'The share of the job''s nodes that may fail before
                       no further node is started: a ratio from 0 to 1 such as 0.1,
                       or a percentage such as 10%. It is compared exactly, without
-                      rounding. Default 0.1.'
+                      rounding. A host that has become unhealthy since its change
+                      counts until it recovers. Default 0.1.'
                     type: string
                     default: '0.1'
                     maxLength: 16
@@ -1747,6 +1755,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     imageStatus:
                       description: The result for each image. Large jobs keep it only
                         for the images that failed.
@@ -2082,7 +2095,8 @@ spec:
                     description: 'The share of the job''s nodes that may fail before
                       no further node is started: a ratio from 0 to 1 such as 0.1,
                       or a percentage such as 10%. It is compared exactly, without
-                      rounding. Default 0.1.'
+                      rounding. A host that has become unhealthy since its change
+                      counts until it recovers. Default 0.1.'
                     type: string
                     default: '0.1'
                     maxLength: 16
@@ -2586,6 +2600,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     imageStatus:
                       description: The result for each image. Large jobs keep it only
                         for the images that failed.
@@ -2911,7 +2930,9 @@ spec:
               failureTolerate:
                 description: 'The share of the job''s nodes that may fail before no
                   further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
-                  such as 10%. It is compared exactly, without rounding. Default 0.1.'
+                  such as 10%. It is compared exactly, without rounding. A host that
+                  has become unhealthy since its change counts until it recovers.
+                  Default 0.1.'
                 type: string
                 default: '0.1'
                 maxLength: 16
@@ -3646,6 +3667,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     remarks:
                       description: What the host has done or noticed besides its result,
                         such as the files that it has replaced.
@@ -4772,7 +4798,8 @@ spec:
                     description: 'The share of the job''s nodes that may fail before
                       no further node is started: a ratio from 0 to 1 such as 0.1,
                       or a percentage such as 10%. It is compared exactly, without
-                      rounding. Default 0.1.'
+                      rounding. A host that has become unhealthy since its change
+                      counts until it recovers. Default 0.1.'
                     type: string
                     default: '0.1'
                     maxLength: 16
@@ -6560,7 +6587,9 @@ spec:
               failureTolerate:
                 description: 'The share of the job''s nodes that may fail before no
                   further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
-                  such as 10%. It is compared exactly, without rounding. Default 0.1.'
+                  such as 10%. It is compared exactly, without rounding. A host that
+                  has become unhealthy since its change counts until it recovers.
+                  Default 0.1.'
                 type: string
                 default: '0.1'
                 maxLength: 16
@@ -7496,6 +7525,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     prefetch:
                       description: 'With spec.prefetch: Done once the node has the
                         image, or Failed if its last try failed. Such a node is tried

@@ -255,7 +255,8 @@ spec:
                     description: 'The share of the job''s nodes that may fail before
                       no further node is started: a ratio from 0 to 1 such as 0.1,
                       or a percentage such as 10%. It is compared exactly, without
-                      rounding. Default 0.1.'
+                      rounding. A host that has become unhealthy since its change
+                      counts until it recovers. Default 0.1.'
                     type: string
                     default: '0.1'
                     maxLength: 16

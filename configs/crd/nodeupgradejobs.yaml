@@ -268,7 +268,9 @@ spec:
               failureTolerate:
                 description: 'The share of the job''s nodes that may fail before no
                   further node is started: a ratio from 0 to 1 such as 0.1, or a percentage
-                  such as 10%. It is compared exactly, without rounding. Default 0.1.'
+                  such as 10%. It is compared exactly, without rounding. A host that
+                  has become unhealthy since its change counts until it recovers.
+                  Default 0.1.'
                 type: string
                 default: '0.1'
                 maxLength: 16
@@ -1204,6 +1206,11 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    wasBroken:
+                      description: Whether the host was already down or unhealthy
+                        when its turn came. If it is so after a successful change
+                        too, that does not count against failureTolerate.
+                      type: boolean
                     prefetch:
                       description: 'With spec.prefetch: Done once the node has the
                         image, or Failed if its last try failed. Such a node is tried

@@ -21,6 +21,7 @@ from modules.rules.attention.model import MAX_HOSTS, OF_HOSTS, OUT_OF_SERVICE
 from modules.rules.attention.results import is_served
 from modules.rules.attention.rollouts import describe_warnings, has_version, passed_at
 from modules.rules.selection import selected
+from modules.rules.unhealthy_hosts import list_unhealthy
 
 HOSTS_SUBJECT = "hosts"
 NEWS_SECONDS = 86400.0
@@ -256,7 +257,7 @@ def _about_job(job: NodeUpgradeJob, broken: Sequence[str]) -> Notice:
     damage = _describe_broken(broken, {entry.node_name for entry in status.node_status or ()}) if broken else ""
     has_completed = status.phase == COMPLETED
     has_served = any(map(is_served, status.node_status or ()))
-    is_clean = not (damage or status.failed or status.unknown or status.warnings)
+    is_clean = not (damage or status.failed or status.unknown or status.warnings or list_unhealthy(status))
     # A failure has the subject of the problem that it may have been, so that its repair does not announce it again.
     return Notice(
         subject=f"{job.metadata.uid}/{'ended' if has_completed else Topic.FAILED}",

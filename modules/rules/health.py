@@ -62,6 +62,12 @@ def may_be_unhealthy(node: Node, reported: str = "") -> bool:
     return not reported and _is_absent(node)
 
 
+def may_have_failed(node: Node, reported: str) -> bool:
+    """Return whether the agent is gone or a target may have failed since its last change, without decoding anything."""
+    text = reported or (node.metadata.annotations or {}).get(INVENTORY, "")
+    return '"failure":' in text or '"harm":' in text or (not reported and _is_absent(node))
+
+
 def may_be_broken(reported: str) -> bool:
     """Return whether a target in this encoded inventory may be broken, without decoding it."""
     return f'"state":"{DOWN}"' in reported or f'"state":"{UNHEALTHY}"' in reported

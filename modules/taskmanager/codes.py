@@ -58,6 +58,7 @@ ROLLING_BACK = ReasonCode.ROLLING_BACK
 AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
 """The codes of an entry whose host has reported success, and whose result depends on the verification of its Node."""
 NODE_UNHEALTHY = ReasonCode.NODE_UNHEALTHY
+UNHEALTHY = ReasonCode.UNHEALTHY
 ROLLBACK_UNSUPPORTED = ReasonCode.ROLLBACK_UNSUPPORTED
 INVALID = "Invalid"
 NOTHING_SELECTED = "NothingSelected"

@@ -297,7 +297,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     is being verified keeps its slot. Default 1."""
     failure_tolerate: field_types.FailureShare = "0.1"
     """The share of the job's nodes that may fail before no further node is started: a ratio from 0 to 1 such as 0.1, or
-    a percentage such as 10%. It is compared exactly, without rounding. Default 0.1."""
+    a percentage such as 10%. It is compared exactly, without rounding. A host that has become unhealthy since its
+    change counts until it recovers. Default 0.1."""
     check_items: field_types.CheckItems | None = None
     """The resources that each node checks before it begins: cpu, mem, disk. The limits are in the host's own
     configuration, by default 80 % used. Default none."""
@@ -444,6 +445,9 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """While the node waits for its administrator's confirmation, for how many seconds it will wait. 0 means one
     hour. For a Deferred node, the seconds until it is asked again. Otherwise the seconds that its host may stay silent
     beyond the timeout, such as for a reboot."""
+    was_broken: bool | None = None
+    """Whether the host was already down or unhealthy when its turn came. If it is so after a successful change too,
+    that does not count against failureTolerate."""
     prefetch: field_types.Word | None = None
     """With spec.prefetch: Done once the node has the image, or Failed if its last try failed. Such a node is tried
     again later, and does not wait for that when its turn comes."""

@@ -8,7 +8,7 @@ from typing import Self
 
 from msgspec import Struct
 
-from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SKIPPED, UNKNOWN
+from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL, UNKNOWN
 
 
 class Reason(Struct, frozen=True):
@@ -339,6 +339,13 @@ class ReasonCode(StrEnum):
         "happened. The message says why.",
         "Run `kubectl describe node {node}`. To return to the previous version, run `beehive job rollback {job}`, or "
         "`beehive keadm rollback edge` on a host whose agent cannot run that job.",
+    )
+    UNHEALTHY = (
+        "Unhealthy",
+        SUCCESSFUL,
+        "The change has succeeded, but the host has since failed or vanished, and has not recovered. It counts against "
+        "the tolerance. In a finished job, that was its state at the end.",
+        "Run `beehive node describe {node}`. If the change is the cause, run `beehive job rollback {job}`.",
     )
     ROLLBACK_UNSUPPORTED = (
         "RollbackUnsupported",

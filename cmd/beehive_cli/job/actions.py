@@ -26,6 +26,7 @@ from beehive_cli.display.formatting import parse_time
 from beehive_cli.job.client import Jobs
 from beehive_cli.job.explain import ended
 from modules.rules.job_retries import refuse_resume, refuse_retry, retry_command
+from modules.rules.unhealthy_hosts import list_unhealthy
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
@@ -74,7 +75,7 @@ def retry(job: NodeUpgradeJob) -> Change:
     if refusal := refuse_retry(job.metadata):
         raise RejectedError(f"Job {job.metadata.name} cannot be retried: {refusal}")
     _must_not_be_aborted(job)
-    if not retryable(job):
+    if not retryable(job) and job.status.reason != codes.NOTHING_SELECTED:
         raise RejectedError(
             f"Job {job.metadata.name} has no node to retry: none failed, was offline "
             "or was skipped for the failure budget."
@@ -225,6 +226,8 @@ def _shortfall(job: NodeUpgradeJob) -> str | None:
     behind = [
         entry.node_name for entry in entries if entry.phase != SUCCESSFUL and entry.reason_code not in codes.SATISFIED
     ]
+    if unhealthy := list_unhealthy(job.status):
+        return f"Unhealthy since the change: {some(unhealthy)}."
     if behind:
         return (
             f"Not {kind_of(job).done}: {some(behind)}."

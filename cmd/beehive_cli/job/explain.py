@@ -28,6 +28,7 @@ from beehive_cli.display.formatting import format_duration, parse_time
 from beehive_cli.display.waits import describe_waits
 from beehive_cli.job.node_table import change_of
 from modules.rules.job_retries import retry_command
+from modules.rules.unhealthy_hosts import list_unhealthy
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message
 from modules.taskmanager.cloud.rules.summary import VERIFY, step_of
@@ -81,6 +82,8 @@ def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     failed = status.failed + status.unknown
     if failed:
         yield f"{failed:,} failed"
+    if unhealthy := list_unhealthy(status):
+        yield f"{len(unhealthy):,} unhealthy"
     if status.skipped:
         yield f"{status.skipped:,} skipped"
     if status.in_progress:
@@ -177,10 +180,15 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
         yield "It was aborted, which is final: nodes whose change had begun finished, and the rest are unchanged."
         return
     if status.reason == "NothingSelected":
-        yield "No node was selected. Check the labels: kubectl get nodes --show-labels"
+        if status.node_status:
+            yield "No selected node has its target. Check the nodes' targets: beehive node list"
+        else:
+            yield "No node was selected. Check the labels: kubectl get nodes --show-labels"
         return
     if status.reason == "BudgetExceeded":
         yield f"It exceeded its failure budget. {budget(job)}"
+    if unhealthy := list_unhealthy(status):
+        yield f"Unhealthy at its end: {some(unhealthy)}. {remedy(job, codes.UNHEALTHY, unhealthy[0])}"
     yield from _what_is_left(job)
 
 
@@ -258,6 +266,7 @@ def budget(job: NodeUpgradeJob) -> str:
     except ValueError:
         return f'failureTolerate "{job.spec.failure_tolerate}" cannot be read.'
     so_far = sum(entry.phase in (FAILURE, UNKNOWN) for entry in job.status.node_status or ())
+    so_far += len(list_unhealthy(job.status))
     return f"{tolerates(tolerated)} ({so_far:,} so far)."
 
 

@@ -12,6 +12,7 @@ from beehive.api.objects.remarks.codes import Remark, RemarkCode, meaning_of
 from beehive.api.objects.remarks.status import remarks_of, warnings_of
 from beehive.text import some
 from beehive_cli.display.formatting import aligned, column_width, cut, parse_time, relative
+from modules.rules.unhealthy_hosts import awaits_recovery
 from modules.taskmanager.cloud.rules.summary import activity_of, step_of
 
 COLOURS = {
@@ -196,6 +197,8 @@ def phase_of(job: NodeUpgradeJob) -> str:
         return f"{phase}, deleting"
     if job.spec.abort:
         return f"{phase}, aborting"
+    if awaits_recovery(job.status):
+        return f"{phase}, hosts unhealthy"
     return f"{phase}, suspended" if job.spec.suspend else phase
 
 
@@ -216,6 +219,8 @@ def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     came_from = f" from {entry.historic_version}" if entry.historic_version else ""
     message = entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
+    if entry.reason_code == ReasonCode.UNHEALTHY:
+        message = f"unhealthy since the change; {message}"
     return "; ".join((message, *_find_replaced_files(entry)))
 
 

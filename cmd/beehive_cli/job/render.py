@@ -124,7 +124,9 @@ def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
     failed = failed[: max(limit - len(running), limit // 2)]
     waiting = sorted(groups[PENDING], key=lambda entry: not entry.reason_code)
     successful = sorted(groups[SUCCESSFUL], key=lambda entry: entry.since, reverse=True)
-    return [*failed, *running, *groups[SKIPPED], *waiting, *successful][:limit]
+    unhealthy = [entry for entry in successful if entry.reason_code]
+    successful = [entry for entry in successful if not entry.reason_code]
+    return [*failed, *running, *unhealthy, *groups[SKIPPED], *waiting, *successful][:limit]
 
 
 def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:

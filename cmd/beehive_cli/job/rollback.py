@@ -22,6 +22,7 @@ from beehive_cli.job.build import Manifest
 from beehive_cli.job.explain import ended
 from modules.rules.agent_versions import takes_settings_for_data
 from modules.rules.kubeadm import NO_WAY_BACK, upgrades_control_plane
+from modules.rules.unhealthy_hosts import awaits_recovery
 from modules.taskmanager import codes
 
 DATA_WARNING = (
@@ -93,7 +94,7 @@ def _check_reversible(job: NodeUpgradeJob, *, restores_data: bool) -> None:
         raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
     if work and restores_data:
         raise RejectedError(f"Job {job_name} has changed only settings; leave out --restore-data.")
-    if not (ended(job) or job.spec.suspend or job.spec.abort):
+    if not (ended(job) or job.spec.suspend or job.spec.abort or awaits_recovery(job.status)):
         rollout = owner_of(job.metadata)
         stop = f"rollout suspend {rollout}" if rollout else f"job abort {job_name}"
         raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")

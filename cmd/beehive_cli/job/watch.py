@@ -13,7 +13,9 @@ from rich.text import Text
 from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.kinds import outcome_of
 from beehive.api.objects.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, UNKNOWN, NodeUpgradeJob
+from beehive.api.objects.waits import WaitCode, line_of
 from beehive.api.values.tolerance import tolerance
+from beehive.text import some
 from beehive_cli.display.formatting import format_duration, parse_time
 from beehive_cli.job.explain import budget, remaining, title
 from beehive_cli.job.node_table import (
@@ -27,6 +29,7 @@ from beehive_cli.job.node_table import (
 )
 from beehive_cli.job.node_table import lines as table_lines
 from beehive_cli.job.render import chosen, entry_row, others
+from modules.rules.unhealthy_hosts import awaits_recovery, list_unhealthy
 
 _MAX_WHOLE_MESSAGES = 5
 _AROUND = 5
@@ -94,7 +97,13 @@ def drawn(job: NodeUpgradeJob, now: float, width: int, height: int) -> Group:
     parts += [Text(line, COLOURS.get(entry.phase, "")) for line, entry in zip(body, shown, strict=True)]
     if len(entries) > len(shown):
         parts.append(Text(f" {others(entries, shown)}"))
-    return Group(*(line[:width] for line in (*parts, Text(progress(job, now, width), "yellow"))))
+    parts.append(Text(progress(job, now, width), "yellow"))
+    halt = [Text(f" {_describe_halt(job)}", "red")] if awaits_recovery(job.status) else []
+    return Group(*(line[:width] for line in parts), *halt)
+
+
+def _describe_halt(job: NodeUpgradeJob) -> str:
+    return line_of(wait for wait in job.status.waits or () if wait.code == WaitCode.NODE_UNHEALTHY)
 
 
 def progress(job: NodeUpgradeJob, now: float, width: int = 120) -> str:
@@ -138,6 +147,8 @@ class Lines:
 
     def show(self, job: NodeUpgradeJob) -> None:
         phase = f"{job.metadata.name}  {job.status.phase or 'new'}  {job.status.done}".rstrip()
+        if awaits_recovery(job.status):
+            phase += f"  {_describe_halt(job)}"
         for entry in job.status.node_status or ():
             row = entry_row(entry, job)
             step = "" if entry.phase == IN_PROGRESS else row.step  # the message already names the running step
@@ -172,5 +183,7 @@ def final_summary(job: NodeUpgradeJob) -> str:
     why = f" ({status.reason})" if status.reason else ""
     more = f" {budget(job)}" if status.reason == "BudgetExceeded" else ""
     sentence = f"Job {job.metadata.name} is {status.phase}{why}{took}: {parts}.{more}"
+    if unhealthy := list_unhealthy(status):
+        sentence += f" Unhealthy since the change: {some(unhealthy)}."
     entries = status.node_status or ()
     return " ".join((sentence, *replaced_files(entries), *host_warnings(entries)))

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from beehive.api.nodes.node import Node
+from beehive.api.nodes.node import Node, is_ready
 from beehive.api.objects import noderebootpolicy, noderollout
 from beehive.api.objects import nodeupgradejob as api
 from beehive.api.objects.kinds import outcome_of, reference
@@ -30,10 +30,14 @@ from modules.rules.attention.model import (
     problem_of,
     problem_of_waits,
 )
+from modules.rules.health import may_be_unhealthy
 from modules.rules.job_retries import refuse_resume
+from modules.rules.soak.running_time import HOUR
+from modules.rules.unhealthy_hosts import awaits_recovery, list_unhealthy
 from modules.rules.windows import window_state
 
 _OPEN = (api.PENDING, api.IN_PROGRESS)
+_NOTHING_SELECTED = "NothingSelected"
 _UNDER_WAY = "a node has started, but has no result yet; before that: "
 _CONFIRMATION_SECONDS = 3600
 _CONFIRMATION_PATIENCE = 300
@@ -67,10 +71,12 @@ def open_jobs_of(owner: Work, objects: Objects) -> list[NodeUpgradeJob]:
 def describe_end(job: NodeUpgradeJob) -> str:
     """Return the counts of a finished job, its hosts' warnings, and why its first node failed."""
     status = job.status
-    if status.phase == api.COMPLETED and not status.node_status:
-        return "It has selected no node."
+    if status.reason == _NOTHING_SELECTED:
+        return "It has selected no node that has its target." if status.node_status else "It has selected no node."
     text = f"{status.successful:,} {outcome_of(job)}, {status.failed + status.unknown:,} failed"
     text += f", {status.skipped:,} skipped.{_describe_unavailable(job)}"
+    if unhealthy := list_unhealthy(status):
+        text += f" These have been unhealthy since the change: {listed(unhealthy)}."
     for code, names in warned_nodes(status.node_status or ()).items() if status.warnings else ():
         text += f" Warning for {listed(names)}: {meaning_of(code)}."
     failed = next((entry for entry in status.node_status or () if entry.phase in (api.FAILURE, api.UNKNOWN)), None)
@@ -103,9 +109,11 @@ def judge(job: NodeUpgradeJob, objects: Objects, now: float, *, has_failed_nodes
         yield replace(failure, occurrence=str(job.status.observed_retry))
     elif has_ended(job):
         yield from filter(None, [skipped.judge(job, objects)])
+    elif awaits_recovery(job.status):
+        yield from filter(None, [_judge_recovery(job, objects, now)])
     else:
-        # These conditions change when a person resumes or retries the job.
-        advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete"))
+        # These conditions change when a person resumes or retries the job, or its hosts recover.
+        advanced_at = max(_last_result_at(job), changed_at(job, "Suspended", "Failed", "Complete", "Progressing"))
         if problem := find_standstill(job, (job,), advanced_at, objects, now) or _find_still_away(job, objects, now):
             yield problem
 
@@ -118,6 +126,23 @@ def _describe_held(job: NodeUpgradeJob, objects: Objects) -> Problem:
         return replace(problem, summary="should be deleted")
     cause = "it is old or was restored, and starts no node until it is resumed"
     return problem_of(job, Topic.RESTORED, since, cause, f"beehive job resume {reference(job)}")
+
+
+def _judge_recovery(job: NodeUpgradeJob, objects: Objects, now: float) -> Problem | None:
+    """Report a job that waits for the hosts that it has changed, unless each of them may yet recover by itself."""
+    since = max(_last_result_at(job), changed_at(job, "Progressing"))
+    nodes = (objects.nodes[name] for name in list_unhealthy(job.status) if name in objects.nodes)
+    if now < since + PATIENCE or all(_may_recover(node, since, now) for node in nodes):
+        return find_reported(job, Topic.STANDSTILL, since)
+    return problem_of_waits(job, Topic.STANDSTILL, since)
+
+
+def _may_recover(node: Node, since: float, now: float) -> bool:
+    """Return whether the host is away as usual, or works and may only have failed once."""
+    if absence.is_away(node):
+        return absence.is_excused(node, now)
+    is_well = is_ready(node) and not may_be_unhealthy(node)
+    return absence.is_excused(node, now) or (is_well and now < since + HOUR + PATIENCE)
 
 
 def _find_still_away(job: NodeUpgradeJob, objects: Objects, now: float) -> Problem | None:
@@ -134,7 +159,7 @@ def _has_found_nothing(job: NodeUpgradeJob, objects: Objects) -> bool:
     """Return whether the job has selected no node or named one that does not exist, which no Node can show."""
     entries = job.status.node_status or ()
     unknown = (entry.node_name for entry in entries if entry.reason_code == ReasonCode.NOT_FOUND)
-    return not entries or any(name not in objects.nodes for name in unknown)
+    return not entries or job.status.reason == _NOTHING_SELECTED or any(name not in objects.nodes for name in unknown)
 
 
 def find_unconfirmed(objects: Objects, now: float) -> Iterator[Problem]:

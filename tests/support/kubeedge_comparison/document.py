@@ -84,8 +84,6 @@ def ends() -> list[Row]:
              for one in vector("rule_job_phase_from_counts"))  # fmt: skip
     exact, bad = "Beehive computes exactly; KubeEdge rounds to hundredths", "rejected when the job is created"
     return with_reasons(cases, {
-        "0 of 0 failed, 0 in progress, tolerate ''": "an empty selection is not a failure; "
-                                                   "the reason is NothingSelected",
         "1 of 10 failed, 0 in progress, tolerate ''": "the documented default is 0.1, but KubeEdge uses 0",
         "1 of 3 failed, 0 in progress, tolerate '0.33'": exact,
         "1 of 3 failed, 0 in progress, tolerate '0.333'": exact,

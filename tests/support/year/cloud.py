@@ -238,6 +238,9 @@ class Cloud:
         meta = ObjectMeta(name=name, uid=f"uid-{name}", generation=1, creation_timestamp=now)
         self.put_rollout(replace(rollout, metadata=meta))
 
+    def create_job(self, job):
+        self._informer._create(job)
+
     def edit_template(self, name, **fields):
         rollout = self.rollouts[name]
         meta = replace(rollout.metadata, generation=rollout.metadata.generation + 1)

@@ -5,19 +5,18 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from beehive.api.nodes.inventory import HEALTHY, Health, Inventory
+from beehive.api.nodes.inventory import HEALTHY
 from beehive.api.nodes.node import Node, is_ready
-from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
 from beehive.text import some
-from modules.rules.health import health_of, latest_inventory
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import find_left_broken
 from modules.taskmanager.cloud.rules.jobs import rollout_of
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
 from modules.taskmanager.cloud.rules.node_index import Group, group_of
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
+from modules.taskmanager.cloud.rules.targets import list_health
 
 _OUT = "out"
 _IN_DOUBT = "in doubt"
@@ -94,25 +93,15 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
 
 def _is_broken(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
     """Return whether the node reports every target that the job stops as down or unhealthy."""
-    health_by_target = _list_health(job, node, context)
+    health_by_target = list_health(job, node, context)
     return bool(health_by_target) and all(health.is_broken for health in health_by_target.values())
-
-
-def _list_health(job: NodeUpgradeJob, node: Node, context: PlanContext) -> dict[str, Health]:
-    """Return the reported health of the targets that the job stops, by name. A reboot stops all of them."""
-    reported = context.fleet.reported(node.metadata.name)
-    inventory = latest_inventory(node, reported) or Inventory()
-    names = [job.spec.target or inventory.default_target]
-    if not kind_of(job).needs_target:
-        names = [target.name for target in inventory.targets if not target.agent]
-    return {name: health for name in names if (health := health_of(node, name, reported))}
 
 
 def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause | None:
     """Return why a node that no job has is unavailable. The health of other nodes never holds up a rollback."""
     if not is_ready(node):
         return _Cause(_OUT, "not Ready")
-    health_by_target = _list_health(job, node, context) if not job.spec.is_rollback else {}
+    health_by_target = list_health(job, node, context) if not job.spec.is_rollback else {}
     for name, health in health_by_target.items():
         if health.state != HEALTHY:
             is_out = all(target.is_broken for target in health_by_target.values())
@@ -130,7 +119,7 @@ def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tupl
             entries = find_left_broken(sibling.status)
         for entry in entries:
             node = context.nodes.get(entry.node_name)
-            if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
+            if node and not context.fleet.reported(entry.node_name) and list_health(job, node, context):
                 yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")
 
 

@@ -85,12 +85,14 @@ def _has_new_result(former: NodeEntry, entry: NodeEntry) -> bool:
     """Return whether an entry that kept its phase got a new result: a rollback, a late report or another attempt."""
     if entry.reason_code == codes.ROLLBACK_REQUESTED:
         return former.reason_code != entry.reason_code
+    if entry.phase == SUCCESSFUL and former.reason_code != codes.VERIFYING:  # Its code follows the host's health.
+        return former.attempt != entry.attempt
     return entry.phase in _CLOSED and (former.reason_code, former.attempt) != (entry.reason_code, entry.attempt)
 
 
 def _was_validated(before: JobStatus, after: JobStatus) -> bool:
     """Return whether this write initialised or rejected the job, either a new job or an Invalid one that is retried."""
-    retried = before.reason == codes.INVALID and after.observed_retry > before.observed_retry
+    retried = before.phase in _ENDED and not before.node_status and after.observed_retry > before.observed_retry
     has_begun = before.phase == NEW and after.phase != NEW
     return retried or has_begun
 

@@ -21,7 +21,7 @@ from beehive.api.objects.nodeupgradejob import (
 )
 from beehive.api.objects.waits import WaitCode
 from beehive.environment import rfc3339
-from modules.rules.health import may_be_unhealthy
+from modules.rules.health import may_be_unhealthy, may_have_failed
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.features.images.rules import has_logins
@@ -232,5 +232,5 @@ def _operator_inputs(node: Node) -> tuple[str | None, bool]:
     return hold_of(node), is_cordoned_by_others(node)
 
 
-def _eligibility_inputs(node: Node) -> tuple[bool, str, str, bool]:
-    return is_ready(node), ready_changed_at(node), version_of(node), may_be_unhealthy(node)
+def _eligibility_inputs(node: Node) -> tuple[bool, str, str, bool, bool]:
+    return is_ready(node), ready_changed_at(node), version_of(node), may_be_unhealthy(node), may_have_failed(node, "")

@@ -3,17 +3,17 @@
 * A new job is validated, and fails if it is invalid. It waits for its features' lookups, and then enters Init with all
   its nodes checked at once. Beside CloudCore, that same status is stored as InProgress.
 * In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, record
-  prefetches, skip Pending nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again,
-  and end the job if no entry is open.
+  prefetches, judge the changed hosts, skip Pending nodes after an abort or an exceeded failure budget, assign nodes,
+  check for skipping again, and end the job if no entry is open and the changed hosts are within the tolerance.
 * In Completed and Failure, late reports still update the entries and counters. Raising `spec.retry` reopens the job,
-  as a new one if it was Invalid. Any other edit only updates the observed generation.
+  as a new one if it has no nodes. Any other edit only updates the observed generation.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from beehive.api.nodes.inventory import connection_of, is_connected
+from beehive.api.nodes.inventory import connection_of, is_connected, target_of
 from beehive.api.nodes.last_change import may_have_harmed
 from beehive.api.nodes.node import hold_of
 from beehive.api.objects.kinds import kind_of
@@ -30,7 +30,7 @@ from beehive.api.objects.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.objects.waits import WaitCode
+from beehive.api.objects.waits import WaitCode, WaitStatus
 from beehive.api.validation.job_rules import problems
 from beehive.api.validation.size import base_size, fits
 from beehive.api.values.limits import MAX_NODES
@@ -42,6 +42,7 @@ from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
 from modules.taskmanager.cloud.features.images.rules import digests_for
 from modules.taskmanager.cloud.features.prefetch.rules import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.features.verification.rules import has_verifications, verify
+from modules.taskmanager.cloud.plan import changed_hosts
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.gates import first_entries, reachable
 from modules.taskmanager.cloud.plan.logs import with_logs
@@ -50,7 +51,7 @@ from modules.taskmanager.cloud.plan.size import all_fitted
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.cloud.rules.builds import bind_builds, has_users
 from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, entries_of, moved
-from modules.taskmanager.cloud.rules.jobs import begins, is_retried
+from modules.taskmanager.cloud.rules.jobs import begins, has_owner, is_retried
 from modules.taskmanager.cloud.rules.model import End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending
 from modules.taskmanager.cloud.rules.summary import (
@@ -65,6 +66,7 @@ from modules.taskmanager.cloud.rules.summary import (
 
 _replace = msgspec.structs.replace
 _NOT_RETRIED = "not retried while it was offline; repair or hold it first. "
+_WITHOUT_TARGET = (codes.NO_SUCH_TARGET, codes.NOT_AN_EDGE_NODE)
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
@@ -127,6 +129,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     expire(job, entries, context)
     clear_quorum_risk(job, entries, context)
     record_prefetches(job, entries, context)
+    halt = changed_hosts.judge(job, entries, context)
     _skip_pending(job, entries, context.now)
 
     # Gates may fail nodes during the assignment and so exceed the budget, which is why the skip is repeated.
@@ -143,7 +146,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     builds = None if drops_builds else bind_builds(job, context)
     status = counted(_replace(job.status, builds=builds), all_fitted(entries, old, job))
     noted = [*verifying, *_delayed(entries, context)]
-    return _with_summary(job, status, [*noted, *_cut_off(job, entries, noted, context), *notes], context.now)
+    return _with_summary(job, status, [*noted, *_cut_off(job, entries, noted, context), *notes], context, halt)
 
 
 def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
@@ -161,7 +164,7 @@ def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus
             for entry in entries
         ]
     status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
-    return _with_summary(job, status, (), context.now)
+    return _with_summary(job, status, (), context)
 
 
 def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
@@ -249,9 +252,12 @@ def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> 
             entries[index] = moved(entry, now, SKIPPED, code, message)
 
 
-def _with_summary(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:
+def _with_summary(
+    job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], context: PlanContext, halt: Sequence[WaitStatus] = ()
+) -> JobStatus:
     """Derive the job's phase, reason, waiting message and conditions from its entries."""
-    phase, reason = _end(job, entries_of(status))
+    now = context.now
+    phase, reason = _end(job, entries_of(status), context)
     ended = phase != IN_PROGRESS
     status = _replace(
         status,
@@ -262,19 +268,32 @@ def _with_summary(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note],
         completion_time=rfc3339(now) if ended else None,
         prefetched=count_prefetched(job, entries_of(status)),
     )
-    status = with_waits(status, () if ended else list_waits(job, entries_of(status), notes))
+    status = with_waits(status, () if ended else list_waits(job, entries_of(status), notes, halt))
     return _replace(status, conditions=conditions(job, status, now))
 
 
-def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
+def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> tuple[str, str]:
     """Return the job's phase and reason. The phase is InProgress as long as any entry is open."""
     if any(entry.phase in OPEN for entry in entries):
         return IN_PROGRESS, ""
     if job.spec.abort:
         return FAILURE, codes.ABORTED
-    if Budget(job.spec.failure_tolerate, entries).exceeded:
+    budget = Budget(job.spec.failure_tolerate, entries)
+    if budget.exceeded:
         return FAILURE, codes.BUDGET_EXCEEDED
-    return COMPLETED, "" if entries else codes.NOTHING_SELECTED
+    if budget.is_overdrawn:
+        return IN_PROGRESS, ""
+    return (FAILURE, codes.NOTHING_SELECTED) if _finds_no_target(job, entries, context) else (COMPLETED, "")
+
+
+def _finds_no_target(job: NodeUpgradeJob, entries: Sequence[NodeEntry], context: PlanContext) -> bool:
+    """Return whether no selected node is known to have the job's target. An owner judges such nodes itself."""
+    if has_owner(job) or any(entry.phase != SKIPPED for entry in entries):
+        return False
+    others = [entry.node_name for entry in entries if entry.reason_code not in _WITHOUT_TARGET]
+    if not job.spec.target or len(others) == len(entries):
+        return not others
+    return not any(name in context.nodes and target_of(context.nodes[name], job.spec.target) for name in others)
 
 
 # ---- ended -------------------------------------------------------------------------------------------------------
@@ -327,7 +346,7 @@ def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     status = status if has_users(entries) else _replace(status, builds=None)
     if not status.pending:
         return _with_observed_generation(job, _replace(status, observed_retry=job.spec.retry), context.now)
-    return _with_summary(job, status, (), context.now)
+    return _with_summary(job, status, (), context)
 
 
 PHASES: Mapping[str, Phase] = {NEW: _new, INIT: _open, IN_PROGRESS: _open, COMPLETED: _ended, FAILURE: _ended}

@@ -8,6 +8,7 @@ from beehive.api.nodes.node import Node
 from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
 from modules.rules.selection import selected
+from modules.rules.unhealthy_hosts import awaits_recovery
 from modules.taskmanager.cloud.features.wait_for.rules import held_up_nodes
 from modules.taskmanager.cloud.plan.phases import is_settled, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
@@ -98,8 +99,10 @@ class Planner:
         """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select.
 
         A job that waits for a window or for its workloads claims nothing, so that an urgent job need not wait too. Nor
-        does a job that does not disrupt its nodes.
+        does a job that does not disrupt its nodes, or one that waits for the hosts that it has changed to recover.
         """
+        if awaits_recovery(job.status):
+            return
         if job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp or not kind_of(job).disrupts:
             return
         names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)

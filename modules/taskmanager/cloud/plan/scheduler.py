@@ -20,6 +20,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.reboot.rules import note_clearance
 from modules.taskmanager.cloud.features.wait_for.rules import note_last_end
 from modules.taskmanager.cloud.plan import gates
+from modules.taskmanager.cloud.plan.changed_hosts import is_broken_already
 from modules.taskmanager.cloud.plan.shared_limits import limits_of
 from modules.taskmanager.cloud.rules.entries import Budget, in_flight, moved
 from modules.taskmanager.cloud.rules.model import End, Holder, PlanContext, Wait
@@ -59,7 +60,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     note_last_end(job, entries, context)
     note_clearance(job, entries, context)
     for index, entry in _in_turn(job.spec, entries):
-        if slots <= 0 or budget.exceeded:
+        if slots <= 0 or budget.is_overdrawn:
             break
 
         # The jobs of a rollout's stage have together used up the stage's tolerance.
@@ -101,8 +102,13 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
 
 
 def _assigned(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
-    version = "" if work_of(job.spec) else running_version(context.nodes[entry.node_name], job.spec.target)
+    node = context.nodes[entry.node_name]
+    version = "" if work_of(job.spec) else running_version(node, job.spec.target)
     begun = msgspec.structs.replace(
-        entry, historic_version=codes.clean_version(version), current_version="", action_flow=None
+        entry,
+        historic_version=codes.clean_version(version),
+        current_version="",
+        action_flow=None,
+        was_broken=is_broken_already(job, node, context) or None,
     )
     return moved(begun, context.now, IN_PROGRESS)

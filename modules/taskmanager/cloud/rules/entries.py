@@ -81,7 +81,9 @@ class Budget:
         self.total = len(entries)
         phases = [entry.phase for entry in entries]
         self.failed = phases.count(FAILURE) + phases.count(UNKNOWN)
-        self._was_exceeded = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
+        reason_codes = [entry.reason_code for entry in entries]
+        self._unhealthy = reason_codes.count(codes.UNHEALTHY)
+        self._was_exceeded = codes.BUDGET_EXCEEDED in reason_codes
 
     def count(self, entry: NodeEntry) -> None:
         """Count the entry if it has just become Failure or Unknown."""
@@ -90,3 +92,8 @@ class Budget:
     @property
     def exceeded(self) -> bool:
         return self._was_exceeded or self.tolerance.exceeded(self.failed, self.total)
+
+    @property
+    def is_overdrawn(self) -> bool:
+        """Whether it is exceeded at least for now, by counting the changed hosts that may still recover."""
+        return self._was_exceeded or self.tolerance.exceeded(self.failed + self._unhealthy, self.total)

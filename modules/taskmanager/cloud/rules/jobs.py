@@ -7,8 +7,9 @@ from modules.taskmanager import codes
 
 
 def begins(job: NodeUpgradeJob) -> bool:
-    """Return whether the job has yet to select its nodes: it is new, or it was Invalid and is being retried."""
-    return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
+    """Return whether the job has yet to select its nodes: it is new, or it is being retried without having any."""
+    has_no_nodes = job.status.reason in (codes.INVALID, codes.NOTHING_SELECTED) and not job.status.node_status
+    return job.status.phase == NEW or (has_no_nodes and is_retried(job))
 
 
 def is_retried(job: NodeUpgradeJob) -> bool:
@@ -17,7 +18,11 @@ def is_retried(job: NodeUpgradeJob) -> bool:
     A job of a rollout or a policy is never retried, because its owner would lose the old result or miss the new one.
     """
     is_raised = job.spec.retry > job.status.observed_retry
-    return is_raised and not (job.spec.abort or rollout_of(job) or policy_of(job.metadata))
+    return is_raised and not (job.spec.abort or has_owner(job))
+
+
+def has_owner(job: NodeUpgradeJob) -> bool:
+    return bool(rollout_of(job) or policy_of(job.metadata))
 
 
 def rollout_of(job: NodeUpgradeJob) -> str:

@@ -229,7 +229,7 @@ class PlanContext:
         self.needs_api_server_version = False
         """Whether a gate has used the API server's version, or is waiting for it."""
         self.health_requests: list[tuple[str, WatchHealth]] = []
-        """The nodes whose health a verification needs, each with its request."""
+        """The nodes whose health a job needs, each with its request."""
         self.uncleared: set[str] = set()
         """The UIDs of the jobs that wait for their reboot policy."""
         self.last_node_ended: dict[str, float] = {}
@@ -252,6 +252,15 @@ class PlanContext:
         if key not in self._computed:
             self._computed[key] = compute()
         return cast("T", self._computed[key])
+
+    def request_health(self, job: NodeUpgradeJob, node: str, target: str, seconds: float = 0.0) -> None:
+        """Have a connected agent run all of the target's probes for so many seconds, or with 0 answer at once."""
+        if self.fleet.reported(node):
+            meta = job.metadata
+            request = WatchHealth(
+                job=meta.name, uid=meta.uid, target=target, sent_at=self.now, seconds=seconds, needs_answer=not seconds
+            )
+            self.health_requests.append((node, request))
 
     def taken_by_other(self, node: str, job: NodeUpgradeJob) -> str:
         """Return the name of another job that has this node InProgress, or an empty string."""

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from beehive.api.nodes.inventory import INVENTORY, inventory_of
 from beehive.api.nodes.node import Node, is_ready
-from modules.rules.health import may_be_unhealthy
+from modules.rules.health import may_be_unhealthy, may_have_failed
 from modules.rules.skew import API_SERVER_LABELS
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
@@ -20,6 +20,8 @@ class NodeIndex:
     def __init__(self, nodes: Iterable[Node] = (), reported: Callable[[str], str] = lambda _: "") -> None:
         self.unavailable: dict[str, Node] = {}
         """The Nodes that may use the disruption budget of their group although no job has them."""
+        self.troubled: set[str] = set()
+        """The nodes that are unavailable, have lost their agent, or report a failure since a target's last change."""
         self.servers: dict[str, Node] = {}
         """The Nodes whose labels or inventory show a control plane."""
         self._groupings: dict[tuple[str, ...], dict[Group, set[str]]] = {}
@@ -37,8 +39,11 @@ class NodeIndex:
             self.unavailable[name] = node
             for keys, groups in self._groupings.items():
                 groups[group_of(node, keys)].add(name)
+        if name in self.unavailable or may_have_failed(node, reported):
+            self.troubled.add(name)
 
     def remove(self, name: str) -> None:
+        self.troubled.discard(name)
         self.servers.pop(name, None)
         if node := self.unavailable.pop(name, None):
             for keys, groups in self._groupings.items():

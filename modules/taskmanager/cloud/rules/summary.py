@@ -31,6 +31,7 @@ from beehive.api.validation.size import json_size
 from beehive.api.values.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import shortened
+from modules.rules.unhealthy_hosts import awaits_recovery
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import HELD, is_auto_suspended, suspension_message, suspension_wait
 from modules.taskmanager.cloud.rules.entries import OPEN
@@ -96,10 +97,12 @@ def _fitted(wait: WaitStatus, share: int) -> WaitStatus:
     return msgspec.structs.replace(bare, message=shortened(wait.message, share - json_size(bare), json_size))
 
 
-def list_waits(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> list[WaitStatus]:
+def list_waits(
+    job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note], halt: Sequence[WaitStatus] = ()
+) -> list[WaitStatus]:
     """Return what an open job is waiting for. Ignore notes about nodes that have since finished.
 
-    The running nodes come first, grouped by step, then a suspension, and then the noted nodes, grouped by reason.
+    A halt comes first, then the running nodes, grouped by step, then a suspension, and then the noted nodes by reason.
     """
     if is_auto_suspended(job):
         return [suspension_wait(job)]
@@ -108,7 +111,7 @@ def list_waits(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequenc
     for entry in entries:
         if entry.phase == IN_PROGRESS and entry.node_name not in noted:
             running[activity_of(entry, job)].append(entry.node_name)
-    waits = [wait_of(WaitCode.IN_PROGRESS, activity, names) for activity, names in running.items()]
+    waits = [*halt, *(wait_of(WaitCode.IN_PROGRESS, activity, names) for activity, names in running.items())]
     pending = sum(entry.phase == PENDING for entry in entries)
     if job.spec.suspend and pending:
         waits.append(wait_of(WaitCode.SUSPENDED, "suspended: no further node is started"))
@@ -216,7 +219,7 @@ def _suspension(job: NodeUpgradeJob, *, has_ended: bool) -> tuple[str, str]:
 
 
 def _is_paused(job: NodeUpgradeJob, status: JobStatus) -> bool:
-    return is_auto_suspended(job) or (job.spec.suspend and not status.in_progress)
+    return is_auto_suspended(job) or ((job.spec.suspend or awaits_recovery(status)) and not status.in_progress)
 
 
 def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
@@ -227,12 +230,16 @@ def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
     if status.in_progress:
         text = f"{status.in_progress} of {job.spec.concurrency} slots busy: {status.waiting}"
         return "NodesInFlight", text
+    if awaits_recovery(status):
+        return "NodesUnhealthy", status.waiting
     return ("Suspended" if job.spec.suspend else "Waiting"), status.waiting or f"{codes.nodes(status.pending)} to start"
 
 
 def _failure(job: NodeUpgradeJob, status: JobStatus, failed: int) -> tuple[str, str]:
     if status.reason == codes.INVALID:
         return codes.INVALID, "the job is invalid; see the Accepted condition"
+    if status.reason == codes.NOTHING_SELECTED and status.phase == FAILURE:
+        return status.reason, "it has selected no node that has its target"
     tolerated = tolerance(job.spec.failure_tolerate).max_failures(status.total)
     text = f"{failed} failed, {tolerated} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
     if status.phase == FAILURE:

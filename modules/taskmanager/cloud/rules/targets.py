@@ -1,13 +1,14 @@
 """The gates by which a node's agent must understand the task, and its host must have the job's target."""
 
-from beehive.api.nodes.inventory import DOWN, TargetInfo, inventory_of, parsed, target_of
+from beehive.api.nodes.inventory import DOWN, Health, Inventory, TargetInfo, inventory_of, parsed, target_of
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kind_specs import work_of
+from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import FAILURE, SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.objects.waits import WaitCode
 from beehive.api.values.version import same
 from modules.rules.agent_versions import KEEPS_DATA_BY_DEFAULT, is_too_old
-from modules.rules.health import latest_inventory
+from modules.rules.health import health_of, latest_inventory
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 
@@ -19,6 +20,16 @@ def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
         return None
     others = ", ".join(target.name for target in inventory.targets) or "none"
     return End(SKIPPED, codes.NO_SUCH_TARGET, codes.one_line(f"has no target {job.spec.target}; it has {others}"))
+
+
+def list_health(job: NodeUpgradeJob, node: Node, context: PlanContext) -> dict[str, Health]:
+    """Return the reported health of the targets that the job stops, by name. A reboot stops all of them."""
+    reported = context.fleet.reported(node.metadata.name)
+    inventory = latest_inventory(node, reported) or Inventory()
+    names = [job.spec.target or inventory.default_target]
+    if not kind_of(job).needs_target:
+        names = [target.name for target in inventory.targets if not target.agent]
+    return {name: health for name in names if (health := health_of(node, name, reported))}
 
 
 def unfit_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End | None:

@@ -50,7 +50,7 @@ def test_summary_line() -> None:
          "Fix 1 node (the table gives the reasons), then run: beehive job retry north"),
         (job_with(*done(1), an_entry("b", "Skipped", reason_code="NotConnected"), phase="Completed"),
          "Skipped: 1 node. To retry those that were unavailable, run: beehive job retry north"),
-        (job_with(phase="Completed", reason="NothingSelected"),
+        (job_with(phase="Failure", reason="NothingSelected"),
          "No node was selected. Check the labels: kubectl get nodes --show-labels"),
         (job_with(an_entry("a", "Skipped"), phase="Failure", reason="Aborted"),
          "It was aborted, which is final: nodes whose change had begun finished, and the rest are unchanged."),

@@ -6,7 +6,6 @@ A finding counts only in the answer to a request, because any other may be from 
 from beehive.api.nodes.inventory import HOST_UP, Health
 from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.messages.tasks import WatchHealth
 from modules.rules.health import NOT_CONNECTED, health_of
 from modules.rules.health_requests import ANSWER_INTERVAL
 from modules.taskmanager import codes
@@ -72,21 +71,9 @@ def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
 
 
 def watch(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, seconds: float = 0.0) -> None:
-    """Queue a health request for the node, if its agent reports the target's health.
-
-    With `seconds`, the host runs all of the target's probes for that long. Without it, the host checks the target
-    once and answers immediately.
-    """
+    """Queue a health request for the node, if its agent reports the target's health, and repeat it."""
     if context.fleet.reported(entry.node_name) and _health(job, entry, context):
-        request = WatchHealth(
-            job=job.metadata.name,
-            uid=job.metadata.uid,
-            target=job.spec.target or "",
-            sent_at=context.now,
-            seconds=seconds,
-            needs_answer=not seconds,
-        )
-        context.health_requests.append((entry.node_name, request))
+        context.request_health(job, entry.node_name, job.spec.target or "", seconds)
         context.requeue_times.append(context.now + ANSWER_INTERVAL)
 
 

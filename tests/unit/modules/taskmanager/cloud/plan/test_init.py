@@ -80,9 +80,9 @@ def test_every_entry_has_its_mandatory_fields() -> None:
         assert entry.phase == "Pending" or (entry.reason_code and entry.reason)
 
 
-def test_job_that_selects_nothing_completes() -> None:
+def test_job_that_selects_nothing_fails() -> None:
     job = settled(a_job(label_selector=LabelSelector(match_labels={"no": "where"})), nodes=ENVIRONMENT)
-    assert (job.status.phase, job.status.reason, job.status.done) == ("Completed", "NothingSelected", "0/0")
+    assert (job.status.phase, job.status.reason, job.status.done) == ("Failure", "NothingSelected", "0/0")
 
 
 @pytest.mark.parametrize(

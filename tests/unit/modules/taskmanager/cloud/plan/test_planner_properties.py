@@ -97,7 +97,9 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
         assert entry.phase in (PENDING, "Successful", IN_PROGRESS) or entry.reason_code
     open_ = [entry for entry in new if entry.phase in OPEN]
     if after.phase != "Init":
-        assert (after.phase in ENDED) is not bool(open_), "it ends iff nothing is open"
+        may_recover = is_overdrawn(job, after) and not (job.spec.abort or exceeded(job, after))
+        is_over = not open_ and (before.phase in ENDED or not may_recover)
+        assert (after.phase in ENDED) is is_over, "it ends iff nothing is open, and no host is awaited"
         if job.spec.abort or exceeded(job, after):
             assert not [entry for entry in new if entry.phase == PENDING and entry.reason_code != codes.VERIFYING]
     if before.phase in ENDED and not retried:
@@ -114,7 +116,15 @@ def obeys(job: NodeUpgradeJob, after: JobStatus) -> None:
     each_mark_is_within_the_budget(job, after)
     if after.phase in ENDED and before.phase not in ENDED:
         reason = "Aborted" if job.spec.abort else "BudgetExceeded" if exceeded(job, after) else ""
+        if not reason and all(entry.reason_code == codes.NOT_AN_EDGE_NODE for entry in new):
+            reason = "NothingSelected"
         assert (after.phase, after.reason) == (FAILURE if reason else COMPLETED, reason)
+
+
+def is_overdrawn(job: NodeUpgradeJob, status: JobStatus) -> bool:
+    entries = status.node_status or ()
+    down = sum(entry.phase in (FAILURE, UNKNOWN) or entry.reason_code == codes.UNHEALTHY for entry in entries)
+    return tolerance(job.spec.failure_tolerate).exceeded(down, len(entries))
 
 
 def each_mark_is_within_the_budget(job: NodeUpgradeJob, after: JobStatus) -> None:
@@ -123,7 +133,7 @@ def each_mark_is_within_the_budget(job: NodeUpgradeJob, after: JobStatus) -> Non
     verdicts = ("NotFound", "NotAnEdgeNode", "NotReady", "NotConnected")
     for index, entry in enumerate(entries):
         known = [*entries[:index], *(one for one in entries[index:] if one.reason_code not in verdicts)]
-        failed = sum(one.phase in (FAILURE, UNKNOWN) for one in known)
+        failed = sum(one.phase in (FAILURE, UNKNOWN) or one.reason_code == codes.UNHEALTHY for one in known)
         assert not (entry.node_name in marked and tolerance(job.spec.failure_tolerate).exceeded(failed, len(entries)))
 
 
@@ -144,7 +154,8 @@ def tells_what_it_waits_for(status: JobStatus) -> None:
     assert named >= set(flying[:3]), f"{flying} in flight: {text}"
     at_work = {name for wait in status.waits or () if wait.code == "InProgress" for name in wait.nodes}
     assert at_work >= set(flying[:3]), text
-    assert named <= {entry.node_name for entry in entries if entry.phase in OPEN}, f"a closed node: {text}"
+    awaited = {entry.node_name for entry in entries if entry.phase in OPEN or entry.reason_code == codes.UNHEALTHY}
+    assert named <= awaited, f"a closed node: {text}"
 
 
 class Laws(RuleBasedStateMachine):
