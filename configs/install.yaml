@@ -453,7 +453,8 @@ spec:
                 - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               windows:
                 description: The maintenance windows. A node starts only inside one
@@ -1340,7 +1341,8 @@ spec:
                 - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               windows:
                 description: The maintenance windows. A node starts only inside one
@@ -2185,7 +2187,8 @@ spec:
                 - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               windows:
                 description: The maintenance windows. A node starts only inside one
@@ -3192,7 +3195,8 @@ spec:
                 - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               windows:
                 description: The maintenance windows. A node starts only inside one
@@ -4166,7 +4170,8 @@ spec:
                     - ''
                   allowNotReady:
                     description: Whether a connected node is started even if its Node
-                      is not Ready. Default false.
+                      is not Ready, or if it fails its probes together with the unchanged
+                      hosts. Default false.
                     type: boolean
                   windows:
                     description: The maintenance windows. A node starts only inside
@@ -4894,7 +4899,8 @@ spec:
                         Required
                   allowNotReady:
                     description: Whether a connected node is started even if its Node
-                      is not Ready. Default false.
+                      is not Ready, or if it fails its probes together with the unchanged
+                      hosts. Default false.
                     type: boolean
                   target:
                     description: The name of what is upgraded on each host, such as
@@ -6710,7 +6716,8 @@ spec:
                   message: pods cannot be verified if node is None; use Auto or Required
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               rollback:
                 description: If set, each host returns to spec.version from its local

@@ -426,7 +426,8 @@ spec:
                 - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               windows:
                 description: The maintenance windows. A node starts only inside one

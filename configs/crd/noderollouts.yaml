@@ -351,7 +351,8 @@ spec:
                         Required
                   allowNotReady:
                     description: Whether a connected node is started even if its Node
-                      is not Ready. Default false.
+                      is not Ready, or if it fails its probes together with the unchanged
+                      hosts. Default false.
                     type: boolean
                   target:
                     description: The name of what is upgraded on each host, such as

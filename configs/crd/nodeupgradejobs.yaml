@@ -391,7 +391,8 @@ spec:
                   message: pods cannot be verified if node is None; use Auto or Required
               allowNotReady:
                 description: Whether a connected node is started even if its Node
-                  is not Ready. Default false.
+                  is not Ready, or if it fails its probes together with the unchanged
+                  hosts. Default false.
                 type: boolean
               rollback:
                 description: If set, each host returns to spec.version from its local

@@ -344,6 +344,7 @@ class Upgrader:
             hosts.installed,
             self._invalid,
             self._own,
+            self._monitor.is_surprised,
         )
 
     def _stop(self, stop: StopStep) -> None:

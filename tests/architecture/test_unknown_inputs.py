@@ -110,6 +110,13 @@ def start(a=NODE, b=None, online=ONLINE, spec=None, entry=None, others=(), annot
     return getattr(gates.evaluate(gates.for_kind(kind_of(job.spec)), job, entry, context), "reason", "")
 
 
+def start_failing(other):
+    """Run all gates for node a, which fails a probe. Node b has the other health."""
+    texts = {"a": inventory(Health(state="Unhealthy", failed_at=int(START) - 60)), "b": inventory(other)}
+    sessions = {name: Session(name, 1, START - 3600, features=FEATURES, inventory=text) for name, text in texts.items()}
+    return start(node(texts["a"]), node(texts["b"], "b"), fleet("a", "b", sessions=sessions))
+
+
 def start_beside(phase):
     """Plan a job beside an older one. The older one's last write, in which node a has this phase, got no response."""
     older = a_job("a", name="older", created=START - 1)
@@ -266,6 +273,11 @@ ROWS = [
     row(
         "not_held", "the hold", start, {}, f"a missing one is none, and {WATCHED}",
         empty={"a": node(annotations={HOLD: ""})},
+    ),
+    row(
+        "no_probe_outage", "an unchanged host's health", start_failing, {"other": replace(WELL, asked_at=START)},
+        "a host without a known health is not compared, and this one's own probes then decide",
+        late={"other": WELL}, stale={"other": replace(WELL, asked_at=START - 600)},
     ),
     row(
         "in_window", "the Node's time zone", start,

@@ -110,7 +110,7 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
 
     state: str = UNKNOWN_HEALTH
     """`Down` if it does not run steadily, `Unhealthy` if it fails a probe that has passed before, and `Degraded` if it
-    fails only others, such as those that the last change left out. Any value but these and `Healthy` is unknown."""
+    fails only others, which a change ignores. Any value but these and `Healthy` is unknown."""
     reason: str = ""
     """Why it is not healthy."""
     failure: str = ""

@@ -323,7 +323,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """How the cloud verifies each Node after its host has reported success. Until then the node keeps its slot and its
     cordon, with the reason code Verifying. If it is omitted, the defaults of its fields apply."""
     allow_not_ready: bool | None = None
-    """Whether a connected node is started even if its Node is not Ready. Default false."""
+    """Whether a connected node is started even if its Node is not Ready, or if it fails its probes together with the
+    unchanged hosts. Default false."""
     rollback: Rollback | None = None
     """If set, each host returns to spec.version from its local backup, and downloads nothing. It keeps today's data
     unless restoreData is set. It implies allowDowngrade and allowNotReady."""

@@ -120,7 +120,7 @@ class ReasonCode(StrEnum):
         "Deferred",
         PENDING,
         "A beforeStop hook on the host exited with 75, which means not now, or an inhibitor or a package manager is in "
-        "the way of a reboot. The message is the hook's last line, or names the program.",
+        "the way of a reboot, or a probe has just begun to fail. The message is the hook's last line, or the cause.",
         "No action is needed. The node has no slot and no cordon, and is asked again.",
     )
     PULL_FAILED = (
@@ -335,8 +335,8 @@ class ReasonCode(StrEnum):
     NODE_UNHEALTHY = (
         "NodeUnhealthy",
         FAILURE,
-        "The host reported success, but its Node could not be verified as healthy, and no rollback is known to have "
-        "happened. The message says why.",
+        "The host has the change, but its Node or its probes could not be verified as healthy, and no rollback is "
+        "known to have happened. The message says why.",
         "Run `kubectl describe node {node}`. To return to the previous version, run `beehive job rollback {job}`, or "
         "`beehive keadm rollback edge` on a host whose agent cannot run that job.",
     )

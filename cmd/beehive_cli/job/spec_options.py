@@ -130,7 +130,11 @@ def spec_options(command: Any) -> Any:
         click.option("--image", metavar="REPOSITORY", help="Repository of the installation image."),
         click.option("--confirm", is_flag=True, help="Each host's administrator must confirm."),
         click.option("--allow-downgrade", is_flag=True, help="Downgrade nodes that run a newer version."),
-        click.option("--allow-not-ready", is_flag=True, help="Also start connected nodes that are NotReady."),
+        click.option(
+            "--allow-not-ready",
+            is_flag=True,
+            help="Also start connected nodes that are NotReady, or that fail their probes together with all others.",
+        ),
         click.option("--allow-version-skew", is_flag=True, help="Ignore Kubernetes' version skew rules."),
         click.option("--allow-quorum-loss", is_flag=True, help="Also start nodes that etcd needs for its quorum."),
         click.option(

@@ -98,6 +98,12 @@ def _find_last_change(node: Node, target: str) -> _Change | None:
     return next((change for change in _list_changes(node) if change.key in (None, history_key(node, target))), None)
 
 
+def follows_change(node: Node, target: str, failed_at: float) -> bool:
+    """Return whether the target's last change may be why it has failed at that time."""
+    change = _find_last_change(node, target)
+    return change is not None and failed_at < change.ended + _AFTERMATH
+
+
 def _list_outages(node: Node, now: float) -> dict[str, Outage]:
     """Return the outages that stand according to the last inventory."""
     inventory = inventory_of(node) or Inventory()

@@ -12,7 +12,7 @@ from beehive.api.objects.kind_specs import PULL
 from beehive.api.objects.kinds import kind_of_work
 from beehive.api.objects.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
 from beehive.api.objects.reasons import ReasonCode
-from beehive.api.objects.remarks.codes import RemarkCode, combined
+from beehive.api.objects.remarks.codes import RemarkCode, combined, is_still_failing
 from beehive.api.values.version import same
 from beehive.environment import rfc3339
 from beehive.message import Command
@@ -245,6 +245,10 @@ def _after_replacing_step(record: Record, attempt: Attempt, done: StepDone, now:
     # These failures end the attempt without a rollback, such as a hook that has refused the change.
     if done.code in codes.NOT_UNDONE and not attempt.revert:
         return end(record, with_result(attempt, UPGRADE, False, done.reason, now), done.code, done.reason, log=done.log)
+
+    # Beehive's cloud fails such a node by itself, but CloudCore reads no remarks.
+    if done.ok and attempt.attempt == LEGACY_ATTEMPT and is_still_failing(done.remarks):
+        return end(record, with_result(attempt, UPGRADE, False, done.reason, now), codes.NODE_UNHEALTHY, done.reason)
 
     # If the cloud has asked to undo a success, only the result of that rollback can end the attempt.
     if attempt.revert:

@@ -26,8 +26,12 @@ def run_command_probe(host: Host, probe: ProbeSpec) -> None:
         execute(probe)
 
 
-def check_runnable(host: Host) -> None:
-    """Raise RejectedError if a probe's command cannot be run, unless the service is down and needs the repair."""
+def find_failing(host: Host) -> list[ProbeSpec]:
+    """Return the command probes that fail.
+
+    Raises RejectedError if one cannot be run, unless the service is down and needs the repair.
+    """
+    failing = []
     for configured in host.config.target.probes or ():
         if not configured.command:
             continue
@@ -37,3 +41,5 @@ def check_runnable(host: Host) -> None:
         except UnavailableError as error:
             if isinstance(error, CannotRunError) and host.current_or_none().running:
                 raise RejectedError(error.explain(probe)) from error
+            failing.append(probe)
+    return failing

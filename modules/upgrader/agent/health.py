@@ -47,6 +47,7 @@ from modules.upgrader.agent.target_counts import Bursts, TargetCounts
 from modules.upgrader.agent.target_health import TargetHealth
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import Plan, Record, host_records
+from modules.upgrader.earlier.probes import named_in_failure
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
 from modules.upgrader.host.services.service import EndCause
@@ -61,6 +62,7 @@ _REBOOT = "Reboot"
 _MAX_NETWORK_DELAY = 2
 """A change of the clocks' offset by up to so many seconds is put down to the network's delay, and ignored."""
 _MAX_CLOCK_ERROR = 20.0
+_SURPRISE_WATCH = 120.0
 _MAX_EXITS = 3
 _EXIT_PERIOD = 1800.0
 """A service keeps exiting if it does so this many times within this many seconds."""
@@ -117,6 +119,8 @@ class _Followed:
         self.target = TargetHealth(
             host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run, examined_until=examined_until
         )
+        if saved.text and self.target.passed.is_new:
+            self.target.passed.note("", named_in_failure(saved.text, host.probes(host.status())))
         self.pods = PodHealth(host, record)
         self.pod_doubt: str | None = None
         self.handled: WatchHealth | None = None
@@ -206,6 +210,15 @@ class HealthMonitor:
             self._promoted.add(name)
         if request.needs_answer:
             self._questions[name] = request
+
+    def is_surprised(self, target: str | None) -> bool:
+        """Take note that a required command probe has failed, and return whether the target still counts as working.
+
+        The next observations run the command probes.
+        """
+        name = target or self._hosts.targets.default
+        self._watched_until[name] = max(self._watched_until.get(name, 0.0), self._clock() + _SURPRISE_WATCH)
+        return name in self._followed and self._followed[name].target.health.is_working
 
     def note_session(self, hub_age: float | None = None) -> None:
         """Note that a session with the cloud has begun, and drop the questions of the last one."""
@@ -392,7 +405,7 @@ class HealthMonitor:
         was_in_grace = target.is_in_grace
         needs_answer = question is not None and question != followed.answered
         is_watched = needs_answer or now < self._watched_until.get(name, 0.0)
-        failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed)
+        failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed, version=counts.version)
         followed.pod_doubt = followed.pods.find_doubt() if is_watched else None
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now

@@ -13,9 +13,11 @@ from beehive.api.objects.reasons import ReasonCode
 from beehive.config import InvalidDropIn
 from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
-from modules.upgrader.agent.command_probes import check_runnable
+from modules.upgrader.agent.command_probes import find_failing
 from modules.upgrader.attempt import confirmation, lost_link
+from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.kind import ABORTED, Outcome, Step, Task, run_guarded, step_done
+from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
@@ -37,7 +39,10 @@ class StepRunner:
         installed: Callable[[], Mapping[str, Host]] = dict,
         invalid: tuple[InvalidDropIn, ...] = (),
         own: str = "",
+        is_surprised: Callable[[str | None], bool] = lambda _: False,
     ) -> None:
+        self._is_surprised = is_surprised
+        """Tells the agent of a target's failing probe, and returns whether the cloud has yet to hear of it."""
         self._own = own
         """The name of `upgrader.target`."""
         self._invalid = invalid
@@ -130,15 +135,24 @@ class StepRunner:
                 raise RejectedError(f"{drop_in.name} is invalid, and may hold a safeguard; {advice}")
 
     def _check_probes(self) -> None:
-        """Raise RejectedError if a command probe cannot be run. Rollbacks and attempts under way are not checked."""
+        """Raise RejectedError if a command probe cannot be run. Rollbacks and attempts under way are not checked.
+
+        An idle agent runs no such probes. If a required one turns out to fail, this raises DeferredError, so that the
+        cloud can first compare the host with others.
+        """
         host = self._host
         task = self._task
         if self._is_rollback_or_begun():
             return
-        is_machine = row_for(host.layout, task.spec.work).scope == "machine"
-        affected_hosts = self._installed().values() if is_machine else (host,)
-        for affected in affected_hosts:
-            check_runnable(affected)
+        if row_for(host.layout, task.spec.work).scope == "machine":
+            for affected in self._installed().values():
+                find_failing(affected)
+            return
+        for probe in find_failing(host):
+            current = host.current_or_none()
+            is_required = current.running and PassedProbes(host).is_required(probe, current.version)
+            if is_required and task.attempt >= 0 and self._is_surprised(task.spec.target):
+                raise DeferredError(f"probe {probe.name} has begun to fail")
 
     def _check_reboot(self) -> float:
         """Return how long a reboot may take. Raises RejectedError if it is impossible, or a target would not return."""

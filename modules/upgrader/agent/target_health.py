@@ -26,6 +26,7 @@ from beehive.errors import BeehiveError, UnavailableError
 from beehive.text import shortened
 from modules.upgrader.agent.command_probes import run_command_probe
 from modules.upgrader.agent.crashes import CrashDetector
+from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.host.health.probes import COMMAND, CannotRunError, ProbeSpec
 from modules.upgrader.host.host import Host
@@ -83,9 +84,11 @@ class TargetHealth:
         self.runs = 0
         """How many different processes of the service have been observed."""
         self._host = host
-        self._required = {probe.name for probe in change.probes} if change else set()
-        """The probes that have passed before the change or since."""
-        is_proven = change is None or bool(change.result and change.result.ok and not change.ignored_probes)
+        self.passed = PassedProbes(host)
+        self._version = ""
+        is_proven = change is None or bool(
+            change.result and change.result.ok and not (change.ignored_probes or change.result.remarks)
+        )
         self._is_recovering = has_failed or not is_proven
         """Whether the target has yet to show that it is healthy. Its command probes then run even if nobody watches."""
         self._status = Status()
@@ -128,13 +131,14 @@ class TargetHealth:
         if not self.health.is_broken:
             self._grace = _Grace(cause, now)
 
-    def observe(self, now: float, *, is_watched: bool, is_verified: bool = False) -> str | None:
+    def observe(self, now: float, *, is_watched: bool, is_verified: bool = False, version: str = "") -> str | None:
         """Update `health`, and return a new crash or failure, if any. Blocks.
 
         With `is_verified`, keadm has just finished with the service, which therefore gets no more time to start.
 
         With `is_watched`, the cloud is waiting for this target's health, so its command probes run too.
         """
+        self._version = version
         self._failure = None
         self.fault = None
         is_idle = False
@@ -341,7 +345,7 @@ class TargetHealth:
                 self._errors.pop(probe, None)
                 del self._failures[probe]
                 self._passed.add(probe)
-                self._required.add(probe.name)
+                self.passed.note(self._version, [probe])
 
     def _judge_probes(self, status: Status) -> Health | None:
         """Return the worst result of the probes, or None if a failing probe has not reached its threshold yet.
@@ -366,7 +370,7 @@ class TargetHealth:
         probing = self._host.config.probing
 
         # A probe that has never passed says nothing against the change, so it only degrades the target.
-        if probe.name not in self._required:
+        if not self.passed.is_required(probe, self._version):
             return _health(DEGRADED, f"fails probe {probe.name}: {error.reason}")
         if isinstance(error, CannotRunError):
             return _health(UNKNOWN_HEALTH, f"probe {probe.name} cannot be run: {error.reason}")

@@ -151,9 +151,9 @@ class Record(Struct, frozen=True, kw_only=True):
     ended: float = 0.0
     """When the result was reached, in seconds since the epoch. It is 0 while unfinished, or if it is unknown."""
     probes: tuple[ProbeSpec, ...] = ()
-    """The probes that passed before the service was stopped. Every version that is started must pass them."""
+    """The probes that passed before the service was stopped. A version that fails one is rolled back."""
     ignored_probes: tuple[str, ...] = ()
-    """The names of the probes that already failed before the service was stopped."""
+    """The names of the probes that already failed before the service was stopped, and have not been judged since."""
     dependents: tuple[str, ...] = ()
     """The running units that stopping the service also stopped. They are started again with it."""
     target: str = ""

@@ -11,6 +11,7 @@ from typing import NoReturn
 from msgspec.structs import replace
 
 from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.limits import MAX_LOG_LINES
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
@@ -28,6 +29,7 @@ from modules.upgrader.attempt.hooks import (
 )
 from modules.upgrader.attempt.lost_link import Link
 from modules.upgrader.attempt.observations import HostObservations
+from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.permission import NoPermissionError, require_permission
 from modules.upgrader.attempt.phases import TERMINAL, Phase
 from modules.upgrader.attempt.pod_probe import PodProbe
@@ -39,7 +41,7 @@ from modules.upgrader.attempt.result import result_of
 from modules.upgrader.attempt.state_machine import NextState, next_state, work_in_phase
 from modules.upgrader.attempt.stopping import Stopping
 from modules.upgrader.attempt.transitions import Effect, Result, Work
-from modules.upgrader.attempt.verify import baseline
+from modules.upgrader.attempt.verify import baseline, verify_repair
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.boot_order import order_recovery, remove_cycles
 from modules.upgrader.host.services.process import boot_id, uptime
@@ -217,6 +219,8 @@ class ServiceWorkflow(Part):
             self._stopping.report_leftovers()
         remove_cycles(self.host)  # The unit may have changed.
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
+        if result.ok and not result.code:  # Every reader of the result must see that it is no success.
+            result = replace(result, remarks=tuple(self.record.remarks_with(RemarkCode.STILL_FAILING)))
         if self._is_refused and result.ok:
             # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
             result = replace(result, code=ReasonCode.HOOK_FAILED)
@@ -261,9 +265,10 @@ class ServiceWorkflow(Part):
         self._run_steps(Point.PREPARED)
         order_recovery(self.host)
 
-        # Find out which probes pass now. Only those are required of the version that is started later.
+        # Find out which probes pass now. Only those can cause a rollback.
         goes_forward = not is_requested_rollback
         probes, ignored = baseline(self.host, wait=goes_forward, by_job=goes_forward and bool(plan.job))
+        PassedProbes(self.host).note(plan.from_version, probes)
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
         status = self.host.services.status(self.host.service)
         local_probes = {probe for probe in self.host.probes(status) if probe.is_local}
@@ -426,6 +431,7 @@ class ServiceWorkflow(Part):
         self._run_steps(Point.STARTED)
         self._pods.verify(partial(self.verifier.verify_new, self._related.start_rest), takes_back=self._takes_back)
         self._volumes.verify()
+        verify_repair(self.attempt, self.plan.to_version)
         self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):
             self.record = replace(self.record, prepared_by_hooks=False)
@@ -463,3 +469,5 @@ class ServiceWorkflow(Part):
 
     def _verify_old(self) -> None:
         self._pods.verify(partial(self.verifier.verify_old, self._related.start_rest))
+        if self.plan.is_rollback and not self.plan.operation.is_revert and not self.record.fallback:
+            verify_repair(self.attempt, self.plan.backup)

@@ -7,11 +7,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.downtime import Downtime
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.lost_link import Link, LinkWait
+from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.pod_probe import PodProbe
 from modules.upgrader.attempt.waiting import waiting
 from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError, NotApplicableError, ProbeSpec
@@ -74,7 +76,7 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
             raise RejectedError(error.reason)
         if wait and isinstance(error, CannotRunError) and host.current_or_none().running:
             raise RejectedError(error.explain(probe))
-        keadm_log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
+        keadm_log.warning("probe %s already fails: %s", probe.name, error.reason)
     return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
 
 
@@ -180,6 +182,49 @@ def verify_previous(
         verify(host, version, [probe for probe in probes if probe.is_local], on_active, sharing, observers)
         reason = attempt.record.reason.removesuffix(_STILL_CUT_OFF) + _STILL_CUT_OFF
         attempt.record = replace(attempt.record, reason=reason)
+
+
+def verify_repair(attempt: Attempt, version: str) -> None:
+    """Run the required probes that already failed before the stop, after the rest of the verification has passed.
+
+    Going back would not repair them, so one that still fails is only remarked, and that remark fails the node. Raises
+    RejectedError if the service has failed in another way meanwhile.
+    """
+    host = attempt.host
+    ignored = attempt.record.ignored_probes
+    if not ignored:
+        return
+    status = host.status()
+    passed = PassedProbes(host)
+    probes: Sequence[ProbeSpec] = host.probes(status)
+    if attempt.record.plan.is_rollback:
+        probes = passed.for_rollback(probes, version)
+    broken = [
+        probe
+        for probe in probes
+        if probe.name in ignored and probe.kind != CONNECTED and passed.is_required(probe, version)
+    ]
+    if not broken:
+        return
+    failed = _find_failing(host, status, broken, time.monotonic() + host.config.probing.timeout - host.age(status))
+    _check(host, version, status)
+    working = [probe for probe in probes if probe.is_local and probe in attempt.record.probes]
+    for probe, error in _find_failing(host, status, working, 0.0).items():
+        raise RejectedError(f"{version} failed probe {probe.name}: {error.reason}")
+    passed.note(version, [probe for probe in broken if probe not in failed])
+    for probe in broken:
+        _judge_repair(attempt, probe, failed.get(probe))
+
+
+def _judge_repair(attempt: Attempt, probe: ProbeSpec, error: UnavailableError | None) -> None:
+    """Record the probe's result. It stays ignored if its failure says nothing about the service."""
+    if isinstance(error, NotApplicableError) or (error and not probe.is_local and Link(attempt).find_outage()):
+        return
+    ignored = tuple(name for name in attempt.record.ignored_probes if name != probe.name)
+    attempt.record = replace(attempt.record, ignored_probes=ignored)
+    if error:
+        keadm_log.warning("probe %s still fails: %s", probe.name, error.reason)
+        attempt.record = attempt.record.with_remarks(RemarkCode.STILL_FAILING.of([probe.name]))
 
 
 def _was_restarted_on_request(host: Host, run: str) -> bool:

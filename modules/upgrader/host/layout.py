@@ -126,6 +126,7 @@ class Layout:
         # The single files that rollbacks have overwritten or removed, kept for the administrator. Unlike `replaced`,
         # this is not a backup that can be restored.
         self.aside = self.downloads.with_name("replaced")
+        self.passed_probes = self.downloads.with_name("probes.json")
         self.identity = self.below(config.cloud.identity)
         # The state files of the supervisors that run the services on a host without systemd.
         self.running = self.state / "running"

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.objects.reasons import ReasonCode
-from beehive.api.objects.remarks.codes import RemarkCode
+from beehive.api.objects.remarks.codes import RemarkCode, is_still_failing
 from beehive.api.values.version import is_newer, same
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
@@ -334,7 +334,7 @@ def _print_notes(host: Host, record: Record) -> None:
     if on_settings := record.remarks_with(*ON_SETTINGS):
         print(f"Configuration: {'; '.join(map(str, on_settings))}.")
     for remark in all_remarks(host.layout, record):
-        if remark.code in (*ON_PROCESSES, RemarkCode.IGNORED_PROBES):
+        if remark.code in (*ON_PROCESSES, RemarkCode.IGNORED_PROBES, RemarkCode.STILL_FAILING):
             print(f"Warning: {remark}.", file=sys.stderr)
         elif remark.code not in ON_SETTINGS:
             print(f"{'Warning' if remark.warns else 'Note'}: {remark}.")
@@ -343,6 +343,9 @@ def _print_notes(host: Host, record: Record) -> None:
 def _print_result(result: AttemptResult, host: Host, record: Record | None, more: str = "") -> int:
     """Print the result, and return the exit code. A rollback without a reason is a requested one that succeeded."""
     name = host.service.name
+    if is_still_failing(result.remarks):
+        print(f"{name} runs {result.to_version} now, but is still unhealthy.", file=sys.stderr)
+        return EXIT_FAILED
     if result.step == "Upgrade":
         print(f"{name} is upgraded: {_describe_change(result, host, record)}.")
         return EXIT_OK

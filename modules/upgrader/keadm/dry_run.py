@@ -235,7 +235,7 @@ def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> li
         stop += f", and with it {dependents}, which will be started again"
     start = f"start {name}, which must stay up for {soak:g} s without a restart"
     if probes:
-        start += f" and pass those of these probes that pass now: {probes}"
+        start += f" and pass those of these probes that have ever passed: {probes}"
     return [stop, change, start]
 
 

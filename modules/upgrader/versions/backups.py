@@ -12,6 +12,7 @@ from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.operation import Operation
+from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.result import restart_command, rollback_command
@@ -357,6 +358,8 @@ class VersionVerifier(Part):
         is_automatic = not plan.is_rollback or plan.operation.is_revert
         if is_automatic:  # The agent that ran before need not connect, because the cloud may be down.
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
+        if self.record.fallback or not is_automatic:
+            probes = PassedProbes(self.host).for_rollback(probes, plan.backup)
         if self.record.section(VersionSection).restored and not self.record.rollback_error:
             self._record_version(plan.backup)
         sharing = RelatedUnits(self.attempt).sharing()

@@ -338,6 +338,12 @@ class RemarkCode(StrEnum):
         "replace your copies of admin.conf, k3s.yaml or rke2.yaml before ",
         "copies of admin.conf, k3s.yaml or rke2.yaml still have the old certificate and must be replaced",
     )
+    STILL_FAILING = (
+        "StillFailing",
+        _WARNING,
+        "the change stays, but has not repaired these probes: ",
+        "probes that once passed fail before and after the change, so the node has failed without a rollback",
+    )
 
 
 _BY_VALUE = {code.value: code for code in RemarkCode}
@@ -396,6 +402,11 @@ class Remark(Struct, frozen=True, omit_defaults=True):
 
     def __str__(self) -> str:
         return self.limited(NAMED_IN_TEXT).text()
+
+
+def is_still_failing(remarks: Iterable[Remark]) -> bool:
+    """Return whether these remarks turn a host's success into a failure. The change stays all the same."""
+    return any(remark.code == RemarkCode.STILL_FAILING for remark in remarks)
 
 
 def combined(remarks: Iterable[Remark]) -> tuple[Remark, ...]:

@@ -31,6 +31,7 @@ from modules.taskmanager.cloud.features.skew.rules import keeps_version_skew
 from modules.taskmanager.cloud.features.wait_for.rules import workloads_ready
 from modules.taskmanager.cloud.plan.control_plane import control_plane_in_order
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
+from modules.taskmanager.cloud.plan.probe_outage import no_probe_outage
 from modules.taskmanager.cloud.rules.eligibility import (
     eligible,
     has_passed_via,
@@ -121,6 +122,7 @@ GATES: tuple[Gate, ...] = (
     has_passed_via,
     not_wanted_by_older_job,
     keeps_version_skew,
+    no_probe_outage,
     prefetched,
     within_disruption_budget,
     one_etcd_node_at_a_time,
@@ -131,7 +133,7 @@ GATES: tuple[Gate, ...] = (
 _FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)
 """The gates that do not apply to an upgrade of the agent, which leaves the node's etcd member running."""
 _FOR_UPGRADES = (control_plane_in_order, not_withdrawn, has_passed_via, keeps_version_skew, prefetched)
-_FOR_DISRUPTIONS = (not_wanted_by_older_job, within_disruption_budget, *_FOR_RESTARTS)
+_FOR_DISRUPTIONS = (not_wanted_by_older_job, no_probe_outage, within_disruption_budget, *_FOR_RESTARTS)
 
 
 def evaluate(gates: Iterable[Gate], job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

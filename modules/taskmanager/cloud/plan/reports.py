@@ -39,6 +39,7 @@ from beehive.api.objects.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import is_still_failing
 from beehive.api.objects.remarks.text import write_message
 from beehive.api.values.version import agent_version, same_tag
 from beehive.environment import from_rfc3339, rfc3339
@@ -195,6 +196,9 @@ def _apply_final_report(
     remarks = reported_remarks(report)
     if phase == SUCCESSFUL and remarks:
         reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])
+        if is_still_failing(remarks):
+            phase = FAILURE
+            code = codes.NODE_UNHEALTHY
     if code == ReasonCode.ROLLED_BACK and (command := _restore_command(job, entry.node_name)):
         reason = write_message(codes.one_line(reason), (), ending=f"if the data is the cause, run: {command}")
     # A new success counts only after the Node's verification. Until then the entry keeps its phase.

@@ -150,6 +150,48 @@ async def test_change_is_unknown_while_it_runs_and_clears_the_failure_but_not_a_
         assert health.state == "Healthy"
 
 
+def test_probe_stays_required_after_a_restart_of_the_agent_until_its_definition_changes(one):
+    one.monitor.watch(one.request(1000))
+    one.look()
+    one.broken.touch()
+    one.restart_agent()
+    one.monitor.watch(one.request(1000))
+    wait_until(lambda: one.look().state == "Unhealthy", "the failure", 60)
+
+    target = replace(SCRIPT, probes=(Probe(name="ready", command=("false",)),))
+    one.monitor = HealthMonitor(Hosts(replace(one.edge.config, target=target)), lambda: one.now, lambda: one.now)
+    one.monitor.watch(one.request(1000))
+    assert one.look(3).state == "Degraded"
+
+
+def test_failure_that_an_earlier_release_has_saved_shows_that_its_probe_has_passed(one):
+    one.broken.touch()
+    saved = one.host.layout.state / "health" / "edgecore.json"
+    saved.parent.mkdir(parents=True)
+    saved.write_text('{"change":"","text":"fails probe ready: exited with code 1","at":1,"run":""}')
+
+    wait_until(lambda: one.look().state == "Unhealthy", "the failure", 60)
+
+
+async def test_check_defers_until_the_agent_reports_the_command_probe_that_it_found_failing(one):
+    one.monitor.watch(one.request(40))
+    one.look()
+    wait_until(lambda: one.host.age(one.host.status()) > 1, "the end of its time to start", 60)
+
+    async with alone(upgrader(one.edge)) as peers:
+        peers.publish(CloudReached(url=""))
+        assert (await peers.receive(HostDescribed, 60)).targets[0].health.state == "Healthy"
+        one.broken.touch()
+        deferred = await done(peers, "Check")
+        await peers.send(one.request())
+        while (await peers.receive(HostDescribed, 60)).targets[0].health.state != "Unhealthy":
+            pass
+        repeated = await done(peers, "Check")
+
+    assert (deferred.code, deferred.reason) == ("Busy", "probe ready has begun to fail")
+    assert repeated.ok
+
+
 @pytest.mark.parametrize(
     ("text", "is_down", "passes"),
     [("a", False, False), ("a", True, True), ("signatures", True, False), (None, True, False)],
