@@ -157,7 +157,9 @@ class UnattendedRunner(ScenarioRunner):
             "failureTolerate": self.scenario.tolerate,
             "waitFor": [_GATE],
         }
-        self.cluster.create_rollout(JOB, {"selector": {}, "template": template, "follow": {"channel": "stable"}})
+        stages = [{"name": "all"}]  # The default canary would soak for an hour.
+        rollout = {"selector": {}, "template": template, "stages": stages, "follow": {"channel": "stable"}}
+        self.cluster.create_rollout(JOB, rollout)
         self.cluster.create_policy(JOB, {"selector": {}})
 
     def _rollout(self) -> NodeRollout:

@@ -673,8 +673,8 @@ spec:
                   message: 'version: not a version; write one like v1.23.0, or name
                     a target that is not a preset'
               stages:
-                description: The stages, in order. By default there is one, named
-                  all.
+                description: The stages, in order. By default, the stage canary has
+                  one node and soaks for an hour, and rest follows.
                 type: array
                 items:
                   type: object
@@ -757,9 +757,8 @@ spec:
                       description: Seconds for which the stage's upgraded nodes must
                         stay Ready, and their target healthy, after its last job has
                         ended. Time in which a host is away does not count. Default
-                        0.
+                        3600, and 0 for the last stage.
                       type: integer
-                      default: 0
                       format: int32
                       minimum: 0
                       maximum: 2147483647
@@ -1235,6 +1234,13 @@ spec:
                   required:
                   - name
                 x-kubernetes-list-type: atomic
+              earlierStages:
+                description: The stages with which a release before 0.10.0 began this
+                  revision. They get no default soak, and all stays the only stage
+                  of a spec without any.
+                type: array
+                items:
+                  type: string
               conditions:
                 description: Ready, Reconciling, Stalled and Conflict, for kubectl
                   wait and Flux. With follow, also SourceAvailable. NeedsAttention

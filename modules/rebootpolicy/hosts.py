@@ -16,6 +16,7 @@ from beehive.api.objects.noderebootpolicy import HostRecord, HostSoak, StuckHost
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeEntry
 from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.objects.waits import WaitCode
 from beehive.environment import parse_time, rfc3339
 from modules.rules import agent_versions
@@ -148,7 +149,7 @@ def _is_observed(node: Node, rollout: NodeRollout, now: float) -> bool:
     if installation is None:
         return False
     is_of_revision = (installation.uid, installation.revision) == (rollout.metadata.uid, status.revision)
-    soak = sum(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == row.name)
+    soak = sum(stage.soak for stage in stages_of(rollout) if stage.name == row.name)
     began = parse_time(max(installation.ended, row.soak_start_time or "")) or now
     return is_of_revision and installation.stage == row.name and now < began + 2 * soak + DAY
 

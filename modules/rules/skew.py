@@ -1,6 +1,7 @@
 """Kubernetes' version skew policy, as far as it follows from the Nodes. Jobs and rollouts both apply it."""
 
 from collections.abc import Mapping
+from enum import IntEnum
 from typing import NamedTuple
 
 from beehive.api.nodes.inventory import target_of
@@ -18,6 +19,28 @@ class MinorStep(NamedTuple):
 
     old: Minor
     new: Minor
+
+
+class Turn(IntEnum):
+    """How early a node must get a version of Kubernetes."""
+
+    UNFINISHED = 0
+    """It has begun `kubeadm upgrade apply`, and no other node can start before that is done."""
+    EARLY = 1
+    LATER = 2
+
+
+def turn_of(spec: NodeUpgradeJobSpec, node: Node) -> Turn:
+    """Return the node's place in the order that one job keeps, so that the stages of a rollout can keep it too."""
+    target = target_of(node, spec.target)
+    if target and target.unfinished:
+        return Turn.UNFINISHED
+    if not changes_kubernetes(spec, node):
+        return Turn.LATER
+    step = step_of(spec, node)
+    goes_down = step is not None and step.new < step.old
+    is_server = is_control_plane(node) or (target is not None and target.control_plane)
+    return Turn.LATER if is_server == goes_down else Turn.EARLY
 
 
 def is_control_plane(node: Node) -> bool:

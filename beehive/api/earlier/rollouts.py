@@ -1,4 +1,7 @@
-"""Continue a rollout of release 0.2.0, which stored no UID, no release and no records on the Nodes."""
+"""Continue the rollouts of earlier releases.
+
+Release 0.2.0 stored no UID, no release and no records on the Nodes. Up to 0.9.0, no canary and no soak was a default.
+"""
 
 from collections.abc import Iterable, Sequence
 
@@ -7,10 +10,23 @@ from msgspec.structs import replace
 from beehive.api.nodes.installed_release import SUCCEEDED, Installation
 from beehive.api.objects import noderollout as api
 from beehive.api.objects import rollout_revisions
-from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
+from beehive.api.objects.noderollout import NodeRollout, RolloutStatus, Stage
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.objects.restored import ORIGINAL_UID
 from beehive.api.values.version import canonical, same
+
+ONLY_STAGE = Stage(name="all")
+"""The stage that a rollout without stages had."""
+
+
+def list_earlier_stages(status: RolloutStatus) -> tuple[str, ...]:
+    """Return the value for `status.earlierStages`, which only the status of an earlier release lacks."""
+    if status.earlier_stages is not None:
+        return status.earlier_stages
+    rows = status.stages or ()
+    has_results = any(row.upgraded or row.failed or row.soak_start_time or row.completion_time for row in rows)
+    has_begun = has_results or status.last_job or status.in_progress or status.failure
+    return tuple(row.name for row in rows) if has_begun else ()
 
 
 def convert_status(rollout: NodeRollout, of_revision: Iterable[NodeUpgradeJobSpec]) -> RolloutStatus | None:

@@ -177,17 +177,19 @@ class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     size: Annotated[int | str | None, Limit({"maxLength": limits.MAX_TOLERANCE_LENGTH})] = None
     """A number of nodes for this stage, or a percentage such as 5% of the rollout's nodes for this stage and the
     earlier ones together. Each stage but the last needs a size, a selector or both. The last takes the rest."""
-    soak_seconds: Seconds = 0
+    soak_seconds: Seconds | None = None
     """Seconds for which the stage's upgraded nodes must stay Ready, and their target healthy, after its last job has
-    ended. Time in which a host is away does not count. Default 0."""
+    ended. Time in which a host is away does not count. Default 3600, and 0 for the last stage."""
     checks: Annotated[tuple[Check, ...] | None, max_items(10, "{count} checks; a stage has at most {most}")] = None
     """Queries that run from the end of the stage's last job until the stage passes. A series fails the stage,
     unless the query returned it before the revision's first upgrade. The stage then waits."""
     approval: Annotated[str, one_of(AUTOMATIC, MANUAL)] = AUTOMATIC
     """Automatic, or Manual to wait for `beehive rollout approve` after the soak. Default Automatic."""
 
-
-_ONE_STAGE = (Stage(name="all"),)
+    @property
+    def soak(self) -> int:
+        """The seconds of the soak, for a stage that `rollout_stages.stages_of` has returned."""
+        return self.soak_seconds or 0
 
 
 class Follow(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -211,7 +213,7 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     """The spec of the jobs, without nodes. concurrency and failureTolerate apply to each stage as a whole. A change
     of target, version, image or digests starts a new revision from the first stage. Other changes apply at once."""
     stages: Annotated[tuple[Stage, ...] | None, max_items(20, "{count} stages; a rollout has at most {most}")] = None
-    """The stages, in order. By default there is one, named all."""
+    """The stages, in order. By default, the stage canary has one node and soaks for an hour, and rest follows."""
     on_failure: Annotated[str, one_of(*ON_FAILURE)] = HALT
     """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this rollout
     upgraded to their local backups, last first. They keep their data. RollBackKeepingData is the same. Default
@@ -224,10 +226,6 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     """Starts a new revision for each later release. template.version is then the first and lowest version."""
     via: Annotated[tuple[str, ...] | None, max_items(50, "{count} versions; a rollout has at most {most}")] = None
     """Versions that no node may skip. Each is a revision of its own, and late nodes catch up through them."""
-
-    def all_stages(self) -> tuple[Stage, ...]:
-        """Return `stages`, or the default stage if there are none."""
-        return self.stages or _ONE_STAGE
 
     def job_spec(self) -> NodeUpgradeJobSpec:
         """Return the spec of one job that would select the same nodes."""
@@ -558,6 +556,9 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """Why the revision stopped. A retry or a new revision removes it."""
     stages: Annotated[tuple[StageStatus, ...] | None, ATOMIC] = None
     """A row for each stage."""
+    earlier_stages: tuple[str, ...] | None = None
+    """The stages with which a release before 0.10.0 began this revision. They get no default soak, and all stays the
+    only stage of a spec without any."""
     conditions: Conditions | None = None
     """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable.
     NeedsAttention appears once it has needed a person."""

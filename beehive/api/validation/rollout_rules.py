@@ -51,7 +51,7 @@ def empty_range(spec: NodeRolloutSpec) -> list[FieldError]:
 def unlimited_stages(spec: NodeRolloutSpec) -> list[FieldError]:
     """Return an error for each early stage whose empty selector takes every node. Earlier releases accepted that."""
     errors = []
-    for index, stage in enumerate(spec.all_stages()[:-1]):
+    for index, stage in enumerate((spec.stages or ())[:-1]):
         if stage.size is not None or stage.selector is None:
             continue
         if not stage.selector.match_labels and not stage.selector.match_expressions:

@@ -16,6 +16,7 @@ from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.validation.rollout_rules import stored_problems, unlimited_stages
 from beehive.api.values.text_rules import printable
 from beehive.api.values.version import normalised, same
@@ -81,7 +82,7 @@ def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Pa
     _must_be_current(rollout, revision)
     name = rollout.metadata.name
     status = rollout.status
-    manual = [listed.name for listed in rollout.spec.all_stages() if listed.approval == api.MANUAL]
+    manual = [listed.name for listed in stages_of(rollout) if listed.approval == api.MANUAL]
     if stage not in manual:
         choice = f"These do: {', '.join(manual)}." if manual else "None of its stages has approval: Manual."
         raise RejectedError(f"Rollout {name} has no stage {printable(stage)} that needs an approval. {choice}")
@@ -123,7 +124,7 @@ def _must_have_soak_left(rollout: NodeRollout) -> None:
         raise RejectedError(
             f"Stage {status.stage} has ended its soak. To continue, run: beehive rollout approve {name} {status.stage}"
         )
-    if not any(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == status.stage):
+    if not any(stage.soak for stage in stages_of(rollout) if stage.name == status.stage):
         raise RejectedError(
             f"Stage {status.stage} has no soak. To skip the remaining soaks and approvals, run: "
             f"beehive rollout promote {name} --full"
@@ -207,7 +208,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
             *hand_changes,
         ]
     # After a rollback, the earlier stages have lost the version too, so the retry begins with the first stage.
-    resumed = rollout.spec.all_stages()[0].name if status.failure.returns_nodes else status.failure.stage
+    resumed = stages_of(rollout)[0].name if status.failure.returns_nodes else status.failure.stage
     return [
         f"{start} stopped: {status.failure.message}.",
         f"It will continue with {resumed}, and retry the failed nodes.",

@@ -108,7 +108,7 @@ def rollout_of(item: Manifest) -> NodeRollout:
 
 
 def _unknown_fields(value: object, schema: Schema, path: str) -> Iterator[str]:
-    """Yield an error for each field that the schema lacks. A misspelt `soakSeconds` would silently mean no soak."""
+    """Yield an error for each field that the schema lacks. A misspelt `soakSeconds` would silently mean the default."""
     if isinstance(value, list):
         for index, item in enumerate(value):
             yield from _unknown_fields(item, schema.get("items", {}), f"{path}[{index}]")

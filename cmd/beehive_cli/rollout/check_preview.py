@@ -64,7 +64,7 @@ async def preview(spec: NodeRolloutSpec, config: Prometheus) -> list[CheckPrevie
         return CheckPreview(stage, check.name, PASSES, missing_metrics=tuple(missing))
 
     return await asyncio.gather(
-        *(run(stage.name, check) for stage in spec.all_stages() for check in stage.checks or ())
+        *(run(stage.name, check) for stage in spec.stages or () for check in stage.checks or ())
     )
 
 

@@ -71,7 +71,8 @@ def spec_options(command: click.Command) -> click.Command:
             callback=_stages,
             metavar="STAGE",
             help='Such as "canary size=1 selector=a=b soak=1h approval=Manual". Repeat it for each stage; '
-            'the last, such as "rest", takes all other nodes.',
+            'the last, such as "rest", takes all other nodes. Each stage but the last soaks for 1h by default. '
+            "Without stages, one canary goes first.",
         ),
         click.Option(["--on-failure"], type=click.Choice(ON_FAILURE), help="If a stage fails; default Halt."),
         click.Option(["--suspend"], is_flag=True, help="Create the rollout suspended."),

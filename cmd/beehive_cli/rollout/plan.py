@@ -85,7 +85,10 @@ def plain(expected: Preview) -> dict[str, Any]:
         "revision": snapshot.status.revision,
         "selected": len(snapshot.selected),
         "updated": len(snapshot.find(UPDATED)),
-        "stages": [{"name": share.stage.name, "nodes": names} for share, names in expected.stages],
+        "stages": [
+            {"name": share.stage.name, "nodes": names, "soakSeconds": share.stage.soak}
+            for share, names in expected.stages
+        ],
         "reverted": _find_reverting(snapshot),
         "conflicts": dict(snapshot.claim.lost),
         "warnings": warnings(expected),
@@ -158,7 +161,7 @@ def gates(stage: Stage) -> str:
     """Say what follows a stage's jobs, as in `soak 1h, 2 checks, approval`."""
     checks = len(stage.checks or ())
     parts = (
-        f"soak {format_duration(stage.soak_seconds)}" if stage.soak_seconds else "",
+        f"soak {format_duration(stage.soak)}" if stage.soak else "",
         f"{checks} check{'s' * (checks > 1)}" if checks else "",
         "approval" if stage.approval == api.MANUAL else "",
     )

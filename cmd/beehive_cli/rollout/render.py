@@ -7,6 +7,7 @@ from beehive.api.objects import rollout_revisions
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import NodeRollout, Stage, StageStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.objects.waits import WaitCode, waits_of
 from beehive_cli.display.formatting import format_duration, parse_time, relative, since, table, wrapped
 from beehive_cli.display.waits import describe_waits
@@ -166,7 +167,7 @@ def described(
 
 def _stage_table(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
     stored = {row.name: row for row in rollout.status.stages or ()}
-    pairs = [(stage, stored.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages()]
+    pairs = [(stage, stored.get(stage.name) or StageStatus(name=stage.name)) for stage in stages_of(rollout)]
     rows = [["STAGE", "PHASE", "DONE", "FAILED", "SKIPPED", "THEN"]]
     rows += [
         [
@@ -207,7 +208,7 @@ def soak_end(stage: Stage, row: StageStatus) -> float | None:
     # Either field shows that the cloud computes the end. It leaves the end out while too many hosts are away.
     if row.soak_end_time or row.soaks:
         return parse_time(row.soak_end_time)
-    return began + stage.soak_seconds  # An older cloud stores no end.
+    return began + stage.soak  # An older cloud stores no end.
 
 
 def _then(stage: Stage, row: StageStatus, now: float) -> str:

@@ -12,6 +12,7 @@ from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
 from beehive.api.objects.restored import is_copy
 from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.values.version import canonical, same
 from beehive.api.values.version_range import is_later
 from modules.rollout.plan.jobs import OwnedJob
@@ -36,6 +37,7 @@ def _convert_status(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> RolloutS
 def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
     """Return the status for the current spec and annotations, with a row for each stage."""
     status = _take_over(rollout, owned, nodes)
+    status = replace(status, earlier_stages=earlier.list_earlier_stages(status))
     if status.release != rollout_revisions.release_id(rollout.spec.template):
         status = _begin_revision(rollout, status, owned, nodes)
     status = _apply_requests(rollout, _follow_template(rollout, status), owned, nodes)
@@ -44,7 +46,7 @@ def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes)
     waiting = (name for name in status.reinstall or () if not _has_version(nodes.get(name), status))
     return replace(
         _learn_from_jobs(status, owned),
-        stages=tuple(rows.get(stage.name) or StageStatus(name=stage.name) for stage in rollout.spec.all_stages()),
+        stages=tuple(rows.get(stage.name) or StageStatus(name=stage.name) for stage in stages_of(rollout, status)),
         held=status.is_auto_suspended and annotations.get(api.RESUMED) != rollout.metadata.uid,
         reinstall=tuple(waiting) or None,
     )
@@ -188,6 +190,7 @@ def _begin_revision(
         version=canonical(template.version),
         held=status.is_auto_suspended,
         abandoned=abandoned or None,
+        earlier_stages=(),
         reinstall=_list_changed(nodes, template.version),
         unrecorded_version=status.unrecorded_version,
     )

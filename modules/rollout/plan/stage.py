@@ -120,7 +120,7 @@ def _observe(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[s
     """Begin or continue the soak of the `watched` nodes, and upgrade the nodes that join the stage meanwhile."""
     stage = share.stage
     now = snapshot.observed.now
-    start = row.soak_start_time or rfc3339(math.ceil(now) if stage.soak_seconds else now)
+    start = row.soak_start_time or rfc3339(math.ceil(now) if stage.soak else now)
     step, evidence = soak.advance(
         snapshot, share, replace(row, soak_start_time=start, scope=_hash_scope(stage)), watched
     )
@@ -264,7 +264,17 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
         failure = Failure(stage=row.name, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     if failure:
         return Step(reason=failure.reason, failure=failure)
+    if _has_nothing_to_prove(snapshot, share):
+        return Step(reason=RolloutReason.STAGE_PASSED)
     return Step(reason=RolloutReason.NO_NODE_UPGRADED, waits=_explain_no_upgrade(snapshot, share))
+
+
+def _has_nothing_to_prove(snapshot: Snapshot, share: Share) -> bool:
+    """Return whether this is a last stage without gates, whose nodes can catch up with a proved release."""
+    stage = share.stage
+    has_gates = stage.soak or stage.checks or stage.approval == api.MANUAL
+    is_rest = stage is snapshot.stages[-1] and len(snapshot.stages) > 1
+    return is_rest and not has_gates and not share.reached and bool(snapshot.index.by_state[UPDATED])
 
 
 def _end_empty_stage(snapshot: Snapshot) -> Step | None:

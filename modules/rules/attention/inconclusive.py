@@ -2,6 +2,7 @@
 
 from beehive.api.nodes.inventory import CRASHES, FAILED_PROBES
 from beehive.api.objects.noderollout import Comparison, NodeRollout, RolloutStatus
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.text import some
 from modules.rules.attention import undo
 from modules.rules.soak import failure_history
@@ -44,6 +45,6 @@ def describe_unpredicted(status: RolloutStatus) -> str:
 
 def advise(rollout: NodeRollout) -> tuple[str, str]:
     """Return a remedy that offers the undo first, and the command that promotes the current stage."""
-    has_soak = any(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == rollout.status.stage)
+    has_soak = any(stage.soak for stage in stages_of(rollout) if stage.name == rollout.status.stage)
     command = f"beehive rollout promote {rollout.metadata.name}{'' if has_soak else ' --full'}"
     return "; ".join(filter(None, (undo.advise(rollout), "if the release is not the cause, end the soak"))), command

@@ -11,6 +11,7 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.values.version import is_newer, same
 from beehive.environment import parse_time, rfc3339
 from beehive.text import one_line, some
@@ -240,7 +241,7 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
 def _soak_end(rollout: NodeRollout) -> float:
     """Return until when a soak explains the wait, or 0 if the rollout waits for something else."""
     status = rollout.status
-    soaks = {stage.name: stage.soak_seconds for stage in rollout.spec.all_stages()}
+    soaks = {stage.name: stage.soak for stage in stages_of(rollout)}
     if status.reason == RolloutReason.NODES_RECOVERING:
         return _advanced_at(rollout) + max(soaks.values())
     row = next((row for row in status.stages or () if row.name == status.stage), None)
@@ -255,7 +256,7 @@ def _find_awaited(rollout: NodeRollout, objects: Objects) -> list[Node]:
     wants_upgraded = status.reason in _WAITS_FOR_UPGRADED or status.phase == api.ROLLING_BACK
     if not wants_upgraded and status.reason not in _WAITS_FOR_OTHERS:
         return []
-    stage = next((stage for stage in rollout.spec.all_stages() if stage.name == status.stage), None)
+    stage = next((stage for stage in stages_of(rollout) if stage.name == status.stage), None)
     awaited = []
     for name in selected(rollout.spec.job_spec(), objects.nodes):
         node = objects.nodes[name]

@@ -183,7 +183,7 @@ def test_release_that_forgets_its_pods_costs_one_host_which_gets_them_back(clust
     edge.write(f"{drop_ins}/fault.conf", "[Service]\nExecStartPre=/usr/sbin/forgetful\n")
     edge.type("systemctl daemon-reload")
     other_process = cluster.nodes[OTHER].main_pid("edgecore")
-    canary = {"name": "canary", "selector": {"matchLabels": {"kubernetes.io/hostname": CANARY}}}
+    canary = {"name": "canary", "selector": {"matchLabels": {"kubernetes.io/hostname": CANARY}}, "soakSeconds": 0}
     spec = {
         "selector": {"matchLabels": {"node-role.kubernetes.io/edge": ""}},
         "template": {"version": NEW},

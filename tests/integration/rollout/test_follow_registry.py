@@ -19,7 +19,10 @@ FIRST = "v1.0.0"
 K3S = "v1.33.4+k3s1"
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 TAGS = {"tags": ">=1.0.0"}
-STAGES = [{"name": "canary", "selector": {"matchLabels": {"role": "canary"}}, "approval": "Manual"}, REST]
+STAGES = [
+    {"name": "canary", "selector": {"matchLabels": {"role": "canary"}}, "soakSeconds": 0, "approval": "Manual"},
+    REST,
+]
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +91,9 @@ class FollowingRollout:
     def create(self, template=(), **spec):
         template = {"version": FIRST, "image": self.image, **dict(template)}
         selector = {"matchLabels": {"site": self.name}}
-        self.cluster.create_rollout(self.name, {"selector": selector, "template": template, **spec})
+        self.cluster.create_rollout(
+            self.name, {"selector": selector, "template": template, "stages": [{"name": "all"}], **spec}
+        )
 
     def request(self, action, *arguments):
         annotations = action(self.cluster.rollout(self.name), *arguments)["metadata"]["annotations"]

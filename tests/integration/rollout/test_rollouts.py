@@ -133,7 +133,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
         assert "beehive crd noderollouts | kubectl apply -f -" in operator.run("list", code=1)
         install(server)
         with field.edges(TIMEOUT) as edges:
-            stage = f"canary selector=kubernetes.io/hostname={canary} approval=Manual"
+            stage = f"canary selector=kubernetes.io/hostname={canary} soak=0s approval=Manual"
             server.kubectl("label", "node", canary, f"kubernetes.io/hostname={canary}")
             options = ("--version", NEW, "-l", "!retired", "--verify", "Required", "--on-offline", "Wait")
             operator.run("create", "north", *options, "--stage", stage, "--stage", "rest", "--yes")

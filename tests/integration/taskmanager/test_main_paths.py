@@ -71,7 +71,7 @@ def test_rollout_waits_for_its_approval_and_continues_under_another_leader(fleet
     standby.start()
     try:
         hosts = [add_host(fleet, name, standby) for name in ("edge-1", "edge-2")]
-        stages = [{"name": "canary", "size": 1, "approval": "Manual"}, {"name": "rest"}]
+        stages = [{"name": "canary", "size": 1, "soakSeconds": 0, "approval": "Manual"}, {"name": "rest"}]
         fleet.apply_rollout("north", NEW, stages, onOffline="Wait")
         fleet.wait_for_rollout("north", lambda status: status["phase"] == "AwaitingApproval")
         assert sorted(host.starts() for host in hosts) == [[OLD], [OLD, NEW]]

@@ -88,7 +88,10 @@ def test_a_rollout_continues_when_its_cloud_is_upgraded_and_rolled_back(fleet, r
     hosts = [
         fleet.add_host(name, beehive) for name, beehive in zip("abc", (TODAY, *[released.beehive] * 2), strict=True)
     ]
-    stages = [*({"name": name, "size": 1, "approval": "Manual"} for name in ("first", "second")), {"name": "rest"}]
+    stages = [
+        *({"name": name, "size": 1, "soakSeconds": 0, "approval": "Manual"} for name in ("first", "second")),
+        {"name": "rest"},
+    ]
     fleet.apply_rollout("north", NEW, stages)
     began = awaits("first")
     fleet.cloud.end()

@@ -92,7 +92,7 @@ def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rol
     with opened(browser, ui.address("/rollouts/north")) as page:
         expect(page.locator("main")).to_contain_text("There is no such rollout")
         stages = [
-            {"name": "canary", "selector": {"matchLabels": {"site": "lab"}}, "approval": "Manual"},
+            {"name": "canary", "selector": {"matchLabels": {"site": "lab"}}, "soakSeconds": 0, "approval": "Manual"},
             {"name": "rest"},
         ]
         template = {"version": NEW, "image": f"{fleet.registry.address}/{REPOSITORY}"}

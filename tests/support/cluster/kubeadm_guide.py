@@ -43,8 +43,9 @@ class Guide:
             wait_until(lambda name=name: "kubernetes" in versions(self.cluster, name), "the inventory", 300, pause=2)
 
     def create_rollout(self) -> None:
-        """Create the rollout."""
-        self.type(blocks(PAGE, "Upgrade")[2].replace(NEW, self.version))
+        """Create the rollout, with the default stages but without the canary's hour."""
+        stages = "--stage 'canary size=1 soak=0s' --stage rest --yes"
+        self.type(blocks(PAGE, "Upgrade")[2].replace(NEW, self.version).replace("--yes", stages))
 
     def run_workload(self) -> None:
         """Run two Pods that may go anywhere, of which a PodDisruptionBudget keeps one."""

@@ -52,7 +52,7 @@ from tests.support.rollouts.hosts import (
     Host,
     Program,
 )
-from tests.support.samples.noderollouts import decoded, manifest
+from tests.support.samples.noderollouts import decoded, manifest, plain_manifest
 
 HOLD, ORIGINAL_UID = "beehive/hold", "beehive/original-uid"
 
@@ -241,9 +241,9 @@ class RolloutSimulation:
         node = self.nodes[name]
         self.nodes[name] = replace(node, metadata=replace(node.metadata, labels={**node.metadata.labels, key: value}))
 
-    def apply(self, name: str = "north", **spec: Any) -> None:
-        """Create a rollout, or replace its spec."""
-        new, old = decoded(manifest(name, **spec)), self.rollouts.get(name)
+    def apply(self, name: str = "north", *, plain: bool = False, **spec: Any) -> None:
+        """Create a rollout, or replace its spec. Only a `plain` one gets the default stages and soaks."""
+        new, old = decoded((plain_manifest if plain else manifest)(name, **spec)), self.rollouts.get(name)
         if old is None:
             meta = replace(new.metadata, uid=f"uid-{name}", generation=1, creation_timestamp=rfc3339(self.now))
             self.rollouts[name] = replace(new, metadata=meta)

@@ -10,12 +10,19 @@ from tests.support.fakes.jobs import NEW
 
 ROLLOUTS = f"/apis/{API_VERSION}/{PLURAL}"
 CRD = TOP / "configs/crd/noderollouts.yaml"
+ALL = {"name": "all"}
 REST = {"name": "rest"}
 CANARY = {"name": "canary", "selector": {"matchLabels": {"canary": "true"}}}
 
 
-def manifest(name: str = "north", *, template: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
-    """Return a rollout of the new version to all edge nodes."""
+def manifest(name: str = "north", *, stages: Any = (ALL,), **spec: Any) -> dict[str, Any]:
+    """Return a rollout that has only the stages and soaks which the test asks for, and writes that out."""
+    explicit = [{"soakSeconds": 0, **stage} for stage in stages[:-1]]
+    return plain_manifest(name, stages=[*explicit, *stages[-1:]], **spec)
+
+
+def plain_manifest(name: str = "north", *, template: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
+    """Return a rollout of the new version to all edge nodes. What is not given has the product's default."""
     whole = {"selector": {}, "template": {"version": NEW, **(template or {})}, **spec}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": whole}
 

@@ -4,7 +4,7 @@ import { confirm } from "./actions.js";
 import { post } from "./api.js";
 import { card, h, nodeLinks, number, prose, region, table } from "./dom.js";
 
-const FIRST_STAGES = [{ name: "canary", size: "1", soak: "10m", approval: "Manual" }, { name: "rest" }];
+const FIRST_STAGES = [{ name: "canary", size: "1", soak: "1h", approval: "Manual" }, { name: "rest" }];
 
 export function newRollout({ navigate }) {
   const text = (name, label, placeholder, more = {}) => h("label", {}, label,
@@ -15,7 +15,7 @@ export function newRollout({ navigate }) {
     text("name", "Stage", "early", { value: stage.name, required: true }),
     text("size", "Size", "all", { value: stage.size }),
     text("selector", "Only labels", "any"),
-    text("soak", "Soak", "none", { value: stage.soak }),
+    text("soak", "Soak", "default", { value: stage.soak }),
     choice("approval", "Then", [["", "Go on"], ["Manual", "Get approval"]], stage.approval),
     h("button", { type: "button", click: (event) => { event.target.closest("li").remove(); outdate(); } }, "Remove"));
   const target = choice("target", "Target", []);
@@ -53,7 +53,7 @@ export function newRollout({ navigate }) {
     title: "New rollout",
     elements: [h("h1", {}, "New rollout"), h("form", { submit, input: outdate },
       card("Release and nodes", general),
-      card("Stages", h("small", {}, "A size is a number or a percentage. The last stage takes all other nodes."), stages,
+      card("Stages", h("small", {}, "A size is a number or a percentage. The last stage takes all other nodes. Each stage before it soaks for an hour by default."), stages,
         h("div", { class: "actions" }, h("button", { type: "button", click: addStage }, "Add a stage"),
           h("button", { class: "primary" }, "Show the plan")))), result],
     streams: () => ({ "new-rollout": { parameters: {}, update } }),

@@ -11,6 +11,7 @@ from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.api.objects.rollout_reasons import RolloutReason
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.objects.waits import waits_of
 from beehive.environment import rfc3339
 from beehive.text import one_line
@@ -86,7 +87,7 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
         return {}
     rows = {row.name: row for row in rollout.status.stages or ()}
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
-    stages = ((stage, rows.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages())
+    stages = ((stage, rows.get(stage.name) or StageStatus(name=stage.name)) for stage in stages_of(rollout))
     following = describe_releases(rollout, now)
     notes = (conflict.message if conflict else "", *render.gaps(rollout), *following, advice(rollout))
     return {
@@ -134,7 +135,7 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
         },
         "unhealthy": row.unhealthy,
         "prefetched": row.prefetched,
-        "soakSeconds": stage.soak_seconds,
+        "soakSeconds": stage.soak,
         "soakEnds": rfc3339(soak_end) if soak_end else None,
         "checks": [
             {"name": check.name, "query": check.query, "state": _check_state(rollout, row, check)}

@@ -96,7 +96,7 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     Nodes that a renamed or removed stage had started go to the first stage that has room for them, so that such an
     edit does not start additional nodes.
     """
-    stages = snapshot.rollout.spec.all_stages()
+    stages = snapshot.stages
     rows = snapshot.status.stages or ()
     orphaned = _find_of_removed_stages(snapshot)
     free = _FreeNodes(snapshot)
@@ -134,7 +134,7 @@ def count_vacated(snapshot: Snapshot, share: Share) -> int:
 
 def _find_of_removed_stages(snapshot: Snapshot) -> list[str]:
     """Return the nodes whose stage was renamed or removed after it had started them."""
-    labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.rollout.spec.all_stages())}
+    labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.stages)}
     removed = (by_state for label, by_state in snapshot.index.by_stage.items() if label not in labels)
     names: list[str] = []
     for by_state in removed:
@@ -232,16 +232,15 @@ def _queued_for(snapshot: Snapshot, name: str) -> str:
     return unstarted.owned.stage if unstarted else ""
 
 
-def _priority(pool: Pool, stage: Stage) -> tuple[bool, ...]:
+def _priority(pool: Pool, stage: Stage) -> tuple[int, ...]:
     """Return the key that sorts the pools which a stage takes first to the front."""
     preferences = (
-        pool.is_control_plane,
         pool.is_repair,
         pool.runs_abandoned,
         pool.former_stage == stage.name,
         pool.is_ready,
     )
-    return tuple(not preference for preference in preferences)
+    return pool.turn, *(not preference for preference in preferences)
 
 
 def is_candidate(snapshot: Snapshot, share: Share, name: str) -> bool:

@@ -24,6 +24,7 @@ from beehive.api.objects import rollout_revisions
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.values.version import is_newer, same
 from modules.rollout.plan import retries, servers
 from modules.rollout.plan.follow.via import Via
@@ -133,9 +134,9 @@ class Snapshot:
         """The nodes that get the version again although they were changed by hand."""
         self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
         self._is_newer = cache(lambda version: is_newer(version, status.version))
-        self._stages = rollout.spec.all_stages()
-        self.longest_soak = max(stage.soak_seconds for stage in self._stages)
-        self.is_promoted = any(rollout_revisions.is_promoted(rollout, status, stage.name) for stage in self._stages)
+        self.stages = stages_of(rollout, status)
+        self.longest_soak = max(stage.soak for stage in self.stages)
+        self.is_promoted = any(rollout_revisions.is_promoted(rollout, status, stage.name) for stage in self.stages)
         budget = self.template.disruption_budget
         self._group_by = (budget.group_by if budget else None) or ()
         self.control_plane = servers.observe_control_plane(rollout, claim)
@@ -158,7 +159,7 @@ class Snapshot:
             self.only_moves_forward,
             self.control_plane,
             self.template,
-            self._stages,
+            self.stages,
             self._revision,
             status.attempt,
             status.failure is not None and status.failure.returns_nodes,
@@ -202,7 +203,7 @@ class Snapshot:
         is_reserved = False
 
         # Go backwards, so that the selectors of the later stages are known when a stage without one is reached.
-        for stage in reversed(self._stages):
+        for stage in reversed(self.stages):
             if stage.selector is None:
                 fits = not is_reserved
             else:
@@ -384,7 +385,7 @@ class Snapshot:
             former = vacated or ""
             if seen.record and self.is_of_revision(seen.record):
                 former = seen.record.stage
-            pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.is_control_plane, former)
+            pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.turn, former)
         place = place_of(seen.node, self._group_by)
         takes_place = pool is not None and pool.is_available
         classified = Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
@@ -406,7 +407,7 @@ class Snapshot:
         pool = classified.pool
         if pool and pool.is_available:
             is_repair = self.needs_repair(seen)
-            stages = tuple(stage.name for stage in self._stages) if is_repair else pool.stages
+            stages = tuple(stage.name for stage in self.stages) if is_repair else pool.stages
             pool = pool._replace(stages=stages, is_repair=is_repair, runs_abandoned=True)
         is_broken = seen.has_faulty_target or seen.is_unusually_absent
         return classified._replace(pool=pool, is_left_broken=counts and is_broken)

@@ -36,6 +36,7 @@ from modules.rollout.plan.model import Observed, earliest
 from modules.rules.agent_versions import TOO_OLD, has_old_agent, is_too_old
 from modules.rules.health import health_of, latest_inventory
 from modules.rules.kubeadm import upgrades_control_plane
+from modules.rules.skew import Turn, turn_of
 from modules.rules.soak.presence import Presence, find_presence, is_absent, judge_absence
 
 _REPORT_DELAY = 300.0
@@ -59,6 +60,7 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     is_ready: bool
     is_control_plane: bool = False
     """Whether the rollout replaces the static Pods of its control plane."""
+    turn: Turn = Turn.LATER
     record: Installation | None = None
     """The last attempt of this rollout, unless another rollout has started the node since."""
     erased: Installation | None = None
@@ -266,6 +268,7 @@ def _observe_node(
         has_target=target is not None or not wanted,
         is_ready=is_ready(node),
         is_control_plane=upgrades_control_plane(rollout.spec.template, node),
+        turn=turn_of(rollout.spec.template, node),
         record=_own_record(record, name),
         erased=_own_record(erased, name),
         last_success=_own_record(on_host, name),

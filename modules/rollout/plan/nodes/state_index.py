@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from modules.rollout.plan.nodes.spread import Place, ShuffledNodes
+from modules.rules.skew import Turn
 
 
 class Pool(NamedTuple):
@@ -13,7 +14,7 @@ class Pool(NamedTuple):
     """The stages that its labels fit."""
     is_available: bool
     is_ready: bool
-    is_control_plane: bool
+    turn: Turn
     former_stage: str
     """The stage of this revision that had it before a retry, or an empty string."""
     is_repair: bool = False

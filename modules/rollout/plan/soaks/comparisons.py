@@ -88,7 +88,7 @@ def for_status(snapshot: Snapshot) -> tuple[Comparison, ...] | None:
 
 def find_missing_seconds(snapshot: Snapshot, entry: Comparison, counts: ChangeCounts) -> int:
     """Return the running time that ends a host's doubt, by the soak of its stage, or without one by the longest."""
-    soaks = {stage.name: stage.soak_seconds for stage in snapshot.rollout.spec.all_stages()}
+    soaks = {stage.name: stage.soak for stage in snapshot.stages}
     soak = soaks.get(snapshot.index.nodes[entry.name].stage or "") or snapshot.longest_soak
     return failure_history.missing_seconds(counts, entry.shared, soak)
 
@@ -149,8 +149,8 @@ class _Judge:
     @cached_property
     def _soaked_stages(self) -> set[str]:
         current = self._snapshot.status.stage
-        stages = self._snapshot.rollout.spec.all_stages() if current else ()
-        return {stage.name for stage in takewhile(lambda stage: stage.name != current, stages) if stage.soak_seconds}
+        stages = self._snapshot.stages if current else ()
+        return {stage.name for stage in takewhile(lambda stage: stage.name != current, stages) if stage.soak}
 
     @cached_property
     def _peers(self) -> dict[bool, list[Health]]:

@@ -46,7 +46,7 @@ def list_wanted(snapshot: Snapshot) -> list[str]:
     has_soaked = any(row.soak_start_time or row.phase == api.PASSED for row in status.stages or ())
     if status.failure or has_soaked or states & {UPDATED, FAILED, SILENT}:
         return []
-    queries = (check.query for stage in snapshot.rollout.spec.all_stages() for check in stage.checks or ())
+    queries = (check.query for stage in snapshot.stages for check in stage.checks or ())
     return [
         query for query in queries if IN_PROGRESS not in states or _hash(query) not in (status.earlier_series or ())
     ]
@@ -59,7 +59,7 @@ def update(snapshot: Snapshot) -> dict[str, EarlierSeries] | None:
     wanted = list_wanted(snapshot)
     entries = {}
     ended = set()
-    for stage, row in zip(snapshot.rollout.spec.all_stages(), status.stages or (), strict=True):
+    for stage, row in zip(snapshot.stages, status.stages or (), strict=True):
         for check in stage.checks or ():
             key = _hash(check.query)
             result = snapshot.observed.checks.get(check.query)

@@ -56,8 +56,8 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
     stage = share.stage
     now = snapshot.observed.now
     row = _apply_promotion(snapshot, stage, row, watched)
-    earliest_end = min(parse_time(row.soak_start_time) + stage.soak_seconds, parse_time(row.promoted_time) or math.inf)
-    judge = SoakJudge(snapshot, row, watched, 0 if row.promoted_time else stage.soak_seconds, earliest_end)
+    earliest_end = min(parse_time(row.soak_start_time) + stage.soak, parse_time(row.promoted_time) or math.inf)
+    judge = SoakJudge(snapshot, row, watched, 0 if row.promoted_time else stage.soak, earliest_end)
     verdicts = {name: judge.judge(name) for name in watched}
     evidence = of_stage(snapshot, row, share, verdicts)
     end = max(earliest_end, _expect_proof(evidence))
@@ -83,9 +83,7 @@ def advance(snapshot: Snapshot, share: Share, row: StageStatus, watched: Sequenc
         soak_end=earliest_end,
         doubted=step.doubted or _find_doubted(soak),
     )
-    return evidence.with_requests(
-        step, max(0.0, min(end - now, stage.soak_seconds + 1)), set(judge.suspected)
-    ), evidence
+    return evidence.with_requests(step, max(0.0, min(end - now, stage.soak + 1)), set(judge.suspected)), evidence
 
 
 def _apply_promotion(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str]) -> StageStatus:
@@ -156,7 +154,7 @@ def _describe_gaps(evidence: Evidence, unproved: Sequence[str]) -> str:
 
 def _needs_proof(soak: _Soak) -> bool:
     """Return False for a last stage without a soak. Its jobs have verified its nodes, and no stage depends on it."""
-    return bool(soak.stage.soak_seconds) or soak.stage.name != soak.snapshot.rollout.spec.all_stages()[-1].name
+    return bool(soak.stage.soak) or soak.stage.name != soak.snapshot.stages[-1].name
 
 
 def _find_unproved(soak: _Soak) -> list[str]:
@@ -188,7 +186,7 @@ def _earlier_series_have_ended(soak: _Soak) -> Step | None:
     snapshot = soak.snapshot
     for check in () if soak.row.promoted_time else soak.stage.checks or ():
         earlier = earlier_series.find(snapshot.status, check.query)
-        end = parse_time(earlier.clear_time) + soak.stage.soak_seconds if earlier.clear_time else None
+        end = parse_time(earlier.clear_time) + soak.stage.soak if earlier.clear_time else None
         if not earlier.count or (end and end <= snapshot.observed.now):
             continue
         result = snapshot.observed.checks.get(check.query)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.node import version_of
 from beehive.api.objects import noderollout as api
+from beehive.api.objects.rollout_stages import stages_of
 from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
 from beehive_cli.rollout import actions, plan
@@ -75,7 +76,7 @@ def simulation(nodes):
 
 
 def approve_all(sim):
-    for stage in sim.rollout.spec.all_stages():
+    for stage in stages_of(sim.rollout):
         with contextlib.suppress(RejectedError):
             sim.annotate(actions.approve(sim.rollout, stage.name))
 
