@@ -18,10 +18,11 @@ from tests.compat.released import RELEASES, TOP
 PREVIOUS = RELEASES[-1]
 TOPICS = sorted(path.stem for path in PREVIOUS.golden.glob("surface/*.txt"))
 REMOVED = {
+    "v1alpha1 .spec.stages[].soakSeconds default=0",  # It now depends on whether another stage follows.
     "beehive demo --scene VALUE",
     *(f"beehive demo --scene {name}" for name in SCENARIOS),
 }
-"""What the previous release accepted without showing it in its manual or its help."""
+"""What the previous release accepted without showing it in its manual or its help, and a default that has changed."""
 
 
 def test_the_version_is_newer_than_every_release():

@@ -16,7 +16,7 @@ from beehive_cli.root import run
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollouts.simulation import RolloutSimulation
-from tests.support.samples.noderollouts import CANARY, INVALID, REST, decoded, manifest
+from tests.support.samples.noderollouts import CANARY, INVALID, REST, decoded, manifest, plain_manifest
 
 CREATE = ("rollout", "create", "--dry-run=client")
 GATED = {**CANARY, "soakSeconds": 3600, "approval": "Manual", "checks": [{"name": "errors", "query": "errors"}]}
@@ -41,7 +41,7 @@ def test_options_become_a_manifest(capsys):
     assert run([*CREATE, "north", *options, *stages, "--stage", "rest", "--on-failure", "RollBack"]) == EXIT_OK
     selector = {"matchLabels": {"a": "b"}, "matchExpressions": [{"key": "c", "operator": "Exists"}]}
     canary = {"name": "canary", "selector": selector, "size": 2, "soakSeconds": 3600, "approval": "Manual"}
-    assert yaml.safe_load(capsys.readouterr().out) == manifest(
+    assert yaml.safe_load(capsys.readouterr().out) == plain_manifest(
         template={"concurrency": 5, "windows": [{"start": "22:00", "end": "04:00"}]},
         selector={"matchLabels": {"region": "north"}},
         stages=[canary, {"name": "early", "size": "5%"}, REST],
@@ -244,7 +244,7 @@ def test_job_validate_finds_each_problem_of_a_rollout_with_its_line(case):
 
 def test_job_validate_reads_jobs_and_rollouts_in_one_file():
     stages = [{"name": "one", "size": 1}, {"name": "more", "size": "5%", "soakSeconds": None}, REST]
-    rollout = yaml.safe_dump(manifest(stages=stages))
+    rollout = yaml.safe_dump(plain_manifest(stages=stages))
     job = (TOP / "configs/examples/minimal.yaml").read_text()
     found = validate_text(f"{job}\n---\n{rollout}")
     assert (found.jobs, found.rollouts, found.problems, found.skipped) == (1, 1, (), ())

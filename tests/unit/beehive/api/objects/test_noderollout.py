@@ -8,7 +8,7 @@ from beehive.api.crd.upgrade_job_crd import schema
 from beehive.api.objects.noderollout import NOT_IN_TEMPLATE
 from beehive.api.objects.rollout_revisions import revision_hash
 from beehive.api.validation.rollout_rules import rollout_problems, rollout_warnings
-from tests.support.samples.noderollouts import CANARY, CRD, INVALID, REST, decoded, manifest
+from tests.support.samples.noderollouts import CANARY, CRD, INVALID, REST, decoded, manifest, plain_manifest
 
 
 def problems(item):
@@ -47,7 +47,7 @@ def test_invalid_rollout_gets_one_error_with_its_field_and_advice(case):
     ],
 )
 def test_valid_stages(stages):
-    assert problems(manifest(stages=stages)) == []
+    assert problems(plain_manifest(stages=stages)) == []
 
 
 def test_template_may_not_set_what_the_rollout_manages():
