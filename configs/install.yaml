@@ -3881,7 +3881,8 @@ spec:
                     x-kubernetes-list-type: atomic
               template:
                 description: The spec of the NodeRebootJobs, without nodes. concurrency
-                  and failureTolerate apply to all jobs together.
+                  and failureTolerate apply to all jobs together. pauseSeconds is
+                  300 by default.
                 type: object
                 properties:
                   timeoutSeconds:
@@ -4150,8 +4151,8 @@ spec:
                     maxItems: 16
                     x-kubernetes-list-type: atomic
                   pauseSeconds:
-                    description: Seconds for which no node starts after one has finished.
-                      The same nodes are exempt as from waitFor. Default 0.
+                    description: Seconds for which a rebooted host must stay healthy
+                      before the next one starts. Default 300.
                     type: integer
                     format: int32
                     minimum: 0

@@ -160,7 +160,7 @@ class UnattendedRunner(ScenarioRunner):
         stages = [{"name": "all"}]  # The default canary would soak for an hour.
         rollout = {"selector": {}, "template": template, "stages": stages, "follow": {"channel": "stable"}}
         self.cluster.create_rollout(JOB, rollout)
-        self.cluster.create_policy(JOB, {"selector": {}})
+        self.cluster.create_policy(JOB, {"selector": {}, "template": {"pauseSeconds": 0}})
 
     def _rollout(self) -> NodeRollout:
         return self.cluster.rollout(JOB)

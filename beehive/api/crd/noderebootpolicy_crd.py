@@ -45,4 +45,8 @@ def _template() -> Schema:
         "default": api.DEFAULT_TOLERANCE,
         "description": "The share of the selected hosts that may have failed and not recovered, such as 1%. Default 0.",
     }
+    template["properties"]["pauseSeconds"] |= {
+        "description": "Seconds for which a rebooted host must stay healthy before the next one starts. "
+        f"Default {api.DEFAULT_PAUSE_SECONDS}.",
+    }
     return template

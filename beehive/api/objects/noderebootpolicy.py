@@ -26,6 +26,7 @@ MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
 MANAGED_FIELDS = (*NOT_IN_TEMPLATE, "ifRequired", "renewCertificates")
 """The fields of a NodeRebootJob's spec that the policy sets. A template has all the others."""
 DEFAULT_TOLERANCE = "0"
+DEFAULT_PAUSE_SECONDS = 300
 
 # The phases of a policy.
 IDLE = "Idle"
@@ -62,7 +63,8 @@ class RebootPolicySpec(Struct, frozen=True, kw_only=True, rename="camel", omit_d
     selector: LabelSelector
     """Selects the nodes by their labels, now and in the future. An empty selector selects every node with an agent."""
     template: dict[str, Any] = {}
-    """The spec of the NodeRebootJobs, without nodes. concurrency and failureTolerate apply to all jobs together."""
+    """The spec of the NodeRebootJobs, without nodes. concurrency and failureTolerate apply to all jobs together.
+    pauseSeconds is 300 by default."""
     suspend: bool = False
     """While true, no further host is rebooted, and hosts in progress finish. Default false."""
     history_limit: HistoryLimit = 3
@@ -201,4 +203,7 @@ def job_spec(spec: RebootPolicySpec) -> NodeUpgradeJobSpec:
     managed = {"ifRequired": True, "renewCertificates": spec.renew_certificates}
     template = decode_spec(REBOOTS, {"failureTolerate": DEFAULT_TOLERANCE, **own_fields, **managed})
     tolerance = template.failure_tolerate or DEFAULT_TOLERANCE
-    return msgspec.structs.replace(template, label_selector=spec.selector, failure_tolerate=tolerance)
+    pause = DEFAULT_PAUSE_SECONDS if template.pause_seconds is None else template.pause_seconds
+    return msgspec.structs.replace(
+        template, label_selector=spec.selector, failure_tolerate=tolerance, pause_seconds=pause
+    )

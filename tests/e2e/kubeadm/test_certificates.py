@@ -35,6 +35,7 @@ SERVERS = ("cp-1", "cp-2", "cp-3")
 PERIOD = 240 * 60
 LEFT = 16 * 60
 POLICY = (TOP / "docs/tasks/certificates.md").read_text().partition("```yaml\n")[2].partition("```")[0]
+POLICY += "  template: {pauseSeconds: 0}\n"
 VALUES = (
     "etcd.distribution=kubeadm",
     "agent.config.upgrader.allowReboot=true",

@@ -41,7 +41,8 @@ class Unattended:
         self._urls = year.directory / "urls"
         self._urls.write_text("chat")
         meta = ObjectMeta(name="monthly", uid="uid-monthly", generation=1, resource_version="0")
-        self.policies = {meta.name: NodeRebootPolicy(metadata=meta, spec=RebootPolicySpec(selector=LabelSelector()))}
+        spec = RebootPolicySpec(selector=LabelSelector(), template={"pauseSeconds": 0})
+        self.policies = {meta.name: NodeRebootPolicy(metadata=meta, spec=spec)}
 
     def modules(self):
         """Return the modules that a new leader runs."""

@@ -8,7 +8,7 @@ from beehive_cli.job.manifests import validate_text
 from beehive_cli.job.validate import validate
 from tests.support.manual.guides import titled
 
-POLICY = titled("reboots.md", "reboots.yaml")
+POLICY = titled("reboots.md", "reboots.yaml").rstrip() + "\n  template:\n    pauseSeconds: 300\n"
 
 
 def test_guides_policy_is_valid():

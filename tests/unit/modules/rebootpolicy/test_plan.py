@@ -39,7 +39,7 @@ class PolicySimulation:
         self.nodes, self.jobs, self.rollouts, self.created = {}, {}, [], []
         for name in "abc":
             self.set_host(name, is_pending=name in pending)
-        spec = msgspec.convert({"selector": {}, "template": template}, api.RebootPolicySpec)
+        spec = msgspec.convert({"selector": {}, "template": {"pauseSeconds": 0, **template}}, api.RebootPolicySpec)
         self.policy = api.NodeRebootPolicy(metadata=ObjectMeta(name="monthly", uid="uid", generation=1), spec=spec)
         self.run()
 
@@ -662,3 +662,10 @@ def test_host_with_an_old_agent_gets_no_job_and_is_reported():
 
     assert sim.created == ["b"]
     assert any("its agent is too old" in cause for cause in sim.causes())
+
+
+@pytest.mark.parametrize(("template", "pause"), [({}, 300), ({"pauseSeconds": None}, 300), ({"pauseSeconds": 0}, 0)])
+def test_pause_is_five_minutes_unless_the_template_has_one(template, pause):
+    spec = msgspec.convert({"selector": {}, "template": template}, api.RebootPolicySpec)
+    assert api.job_spec(spec).pause_seconds == pause
+    assert PolicySimulation(pauseSeconds=template.get("pauseSeconds")).job.spec.pause_seconds == pause
