@@ -5,6 +5,9 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from beehive.api.nodes.installed_release import FAILED
+from beehive.api.nodes.node import Node
+from beehive.api.nodes.rollout_records import installation_key, installation_on
 from beehive.api.objects.etcd import TWO_VOTERS
 from beehive.api.objects.kind_specs import Reboot, summary_of, work_of
 from beehive.api.objects.kinds import reference
@@ -197,15 +200,35 @@ def _about_rollout(rollout: NodeRollout, objects: Objects, broken: Sequence[str]
     names = selected(rollout.spec.job_spec(), objects.nodes)
     damage = _describe_broken(broken, set(names))
     cause = f"All stages have passed, and {status.done} nodes are at the version.{damage}"
-    if status.updated < status.total:
-        lacking = [name for name in names if not has_version(objects.nodes[name], rollout)]
-        cause += f" These lack it: {listed(lacking)}." if lacking else ""
-        if any(is_away(objects.nodes[name]) for name in lacking):
-            cause += " An offline host is upgraded when it returns."
+    cause += _describe_lacking(rollout, [objects.nodes[name] for name in names])
     warnings = inconclusive.describe_unpredicted(status) + describe_warnings(status)
     cause += warnings
-    type_ = WARNING if damage or warnings else SUCCESS
+    type_ = WARNING if damage or warnings or status.failed else SUCCESS
     yield Notice(f"{uid}/completed", revision, f"{title} has completed", cause, describe, type_, ended_at)
+
+
+def _describe_lacking(rollout: NodeRollout, nodes: Sequence[Node]) -> str:
+    """Count the hosts that have failed, and name the others that lack the version."""
+    status = rollout.status
+    if status.updated >= status.total:
+        return ""
+    lacking = {node.metadata.name: node for node in nodes if not has_version(node, rollout)}
+    failed = [name for name, node in lacking.items() if status.failed and _has_failed(node, rollout)]
+    text = ""
+    if status.failed:
+        # Only the rollout knows which records are final, so they name the hosts only if they agree with its count.
+        text = f" {status.failed:,} failed{f': {listed(failed)}' if len(failed) == status.failed else ''}."
+        text += " A failed host gets the version only with a retry."
+    if others := sorted(lacking.keys() - (failed if len(failed) == status.failed else ())):
+        text += f" These lack it: {listed(others)}."
+    if any(is_away(lacking[name]) for name in lacking.keys() - failed):
+        text += " An offline host is upgraded when it returns."
+    return text
+
+
+def _has_failed(node: Node, rollout: NodeRollout) -> bool:
+    record = installation_on(node, installation_key(node, rollout.spec.template.target))
+    return record is not None and (record.result, record.release) == (FAILED, rollout.status.release)
 
 
 def _about_undo(rollout: NodeRollout, title: str, describe: str) -> Iterator[Notice]:

@@ -105,6 +105,16 @@ def test_host_that_is_off_after_the_end_is_only_named_in_that_message():
     assert "These lack it: a." in notices.about_news(objects_of(work, hosts=hosts), [], START)[-1].cause
 
 
+@pytest.mark.parametrize("is_other_off", [False, True])
+def test_completion_counts_failed_hosts_as_failed(is_other_off):
+    failed = [host(name, OFF, left=-HOUR, record={"result": "Failed"}) for name in "ab"]
+    other = host("c", OFF, left=-HOUR) if is_other_off else host("c", version=NEW)
+    work = completed(total=3, updated=int(not is_other_off), failed=2)
+    notice = notices.about_news(objects_of(work, hosts=[*failed, other]), [], START)[-1]
+    assert (notice.type, "2 failed: a, b." in notice.cause) == ("warning", True)
+    assert ("These lack it: c. An offline host" in notice.cause, "offline" in notice.cause) == (is_other_off,) * 2
+
+
 def test_reported_problem_outlasts_a_closed_window_and_a_retry_but_not_progress():
     reported = (Condition(type="NeedsAttention", status="True", reason="Standstill", last_transition_time=THEN),)
     spec = {"windows": window(0, HOUR), "conditions": reported}
