@@ -698,6 +698,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer
@@ -1521,6 +1526,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer
@@ -2367,6 +2377,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer
@@ -3434,6 +3449,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer
@@ -5084,9 +5104,9 @@ spec:
                         minimum: 1
                         maximum: 2147483647
                   skipDrain:
-                    description: Whether the target kubernetes leaves the Pods running
-                      when a node's minor version changes. By default it drains the
-                      node then, even without drain. Default false.
+                    description: Whether the targets kubelet and kubernetes leave
+                      the Pods running when a node's minor version changes. By default
+                      they drain the node then, even without drain. Default false.
                     type: boolean
                   waitFor:
                     description: What must hold before each node is cordoned and started.
@@ -6941,9 +6961,9 @@ spec:
                     minimum: 1
                     maximum: 2147483647
               skipDrain:
-                description: Whether the target kubernetes leaves the Pods running
-                  when a node's minor version changes. By default it drains the node
-                  then, even without drain. Default false.
+                description: Whether the targets kubelet and kubernetes leave the
+                  Pods running when a node's minor version changes. By default they
+                  drain the node then, even without drain. Default false.
                 type: boolean
               rollbackKeepingData:
                 description: The same as rollback without restoreData. The cloud side
@@ -7283,6 +7303,11 @@ spec:
                   - program
                 maxItems: 16
                 x-kubernetes-list-type: atomic
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer

@@ -476,6 +476,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer
@@ -1322,6 +1327,11 @@ spec:
                 description: When the job ended, in RFC 3339, UTC.
                 type: string
                 format: date-time
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer

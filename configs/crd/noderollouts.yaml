@@ -535,9 +535,9 @@ spec:
                         minimum: 1
                         maximum: 2147483647
                   skipDrain:
-                    description: Whether the target kubernetes leaves the Pods running
-                      when a node's minor version changes. By default it drains the
-                      node then, even without drain. Default false.
+                    description: Whether the targets kubelet and kubernetes leave
+                      the Pods running when a node's minor version changes. By default
+                      they drain the node then, even without drain. Default false.
                     type: boolean
                   waitFor:
                     description: What must hold before each node is cordoned and started.

@@ -609,9 +609,9 @@ spec:
                     minimum: 1
                     maximum: 2147483647
               skipDrain:
-                description: Whether the target kubernetes leaves the Pods running
-                  when a node's minor version changes. By default it drains the node
-                  then, even without drain. Default false.
+                description: Whether the targets kubelet and kubernetes leave the
+                  Pods running when a node's minor version changes. By default they
+                  drain the node then, even without drain. Default false.
                 type: boolean
               rollbackKeepingData:
                 description: The same as rollback without restoreData. The cloud side
@@ -951,6 +951,11 @@ spec:
                   - program
                 maxItems: 16
                 x-kubernetes-list-type: atomic
+              drainsKubelets:
+                description: Whether a node is drained when its kubelet's minor version
+                  changes, although spec.drain is not set. That is decided at the
+                  start.
+                type: boolean
               total:
                 description: The number of nodes.
                 type: integer

@@ -1,9 +1,13 @@
-"""What follows for a job from a target that upgrades a whole kubeadm node, according to the Node's inventory."""
+"""What follows for a job from a target that upgrades a kubelet or a whole kubeadm node, by the Node's inventory."""
+
+from collections.abc import Mapping
 
 from beehive.api.nodes.inventory import TargetInfo, target_of
-from beehive.api.nodes.node import Node, version_of
+from beehive.api.nodes.node import Node, is_ready, version_of
 from beehive.api.objects.kind_specs import work_of
 from beehive.api.objects.nodeupgradejob import Drain, NodeUpgradeJobSpec
+from beehive.api.values.version import is_distribution
+from modules.rules.selection import selected
 from modules.rules.skew import minor_of
 
 KUBERNETES_TARGET = "kubernetes"
@@ -34,13 +38,32 @@ def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     return old is not None and new is not None and old != new
 
 
-def drain_of(spec: NodeUpgradeJobSpec, node: Node | None) -> Drain | None:
-    """Return how the node is drained, or None if it is not. kubeadm's upgrade to another minor version needs it."""
+def drains_kubelets(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> bool:
+    """Return `status.drainsKubelets` for a new job. The Pods of a cluster's only node would have nowhere to go."""
+    if len(nodes) < 2 or spec.drain or spec.skip_drain or spec.is_rollback:
+        return False
+    return any(_changes_kubelet_minor(spec, nodes[name]) for name in selected(spec, nodes) if name in nodes)
+
+
+def drain_of(spec: NodeUpgradeJobSpec, node: Node | None, *, with_kubelets: bool | None) -> Drain | None:
+    """Return how the node is drained, or None if it is not. Kubernetes requires that for another minor version.
+
+    `with_kubelets` is the job's `status.drainsKubelets`.
+    """
     if spec.drain:
         return spec.drain
     if node is None or spec.skip_drain or spec.is_rollback:
         return None
-    return _DEFAULT_DRAIN if runs_kubeadm(spec, node) and changes_minor(spec, node) else None
+    if runs_kubeadm(spec, node):
+        return _DEFAULT_DRAIN if changes_minor(spec, node) else None
+    is_repair = spec.starts_not_ready() and not is_ready(node)  # A dead kubelet would never end its Pods.
+    return _DEFAULT_DRAIN if with_kubelets and not is_repair and _changes_kubelet_minor(spec, node) else None
+
+
+def _changes_kubelet_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """K3s and RKE2 document an upgrade without a drain."""
+    is_plain = not (runs_kubeadm(spec, node) or is_distribution(spec.version) or is_distribution(version_of(node)))
+    return is_plain and changes_minor(spec, node)
 
 
 def _upgraded_target(spec: NodeUpgradeJobSpec, node: Node) -> TargetInfo | None:

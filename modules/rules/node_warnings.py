@@ -9,7 +9,7 @@ from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.values.version import is_distribution
 from beehive.text import listed
-from modules.rules.kubeadm import KUBERNETES_TARGET, changes_minor, drain_of
+from modules.rules.kubeadm import KUBERNETES_TARGET, changes_minor, drain_of, drains_kubelets
 from modules.rules.selection import is_candidate, matched, selected
 
 
@@ -52,16 +52,17 @@ def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterat
     if spec.is_rollback or work_of(spec):
         return  # Only upgrades have such warnings.
     nodes_by_warning: dict[str, list[str]] = {}
+    with_kubelets = drains_kubelets(spec, nodes)
     for name in selected(spec, nodes):
         if name not in nodes:
             continue
-        for warning in _of_host(spec, nodes[name]):
+        for warning in _of_host(spec, nodes[name], with_kubelets):
             nodes_by_warning.setdefault(warning, []).append(name)
     for warning, names in nodes_by_warning.items():
         yield f"on {listed(names)}, {warning}"
 
 
-def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
+def _of_host(spec: NodeUpgradeJobSpec, node: Node, with_kubelets: bool) -> Iterator[str]:
     target = target_of(node, spec.target)
     if target is None:
         return
@@ -70,7 +71,8 @@ def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
     if target.under_kubeadm:
         yield f"this skips `kubeadm upgrade`; use the target {KUBERNETES_TARGET}, which runs it"
     # K3s and RKE2 document an upgrade without a drain.
-    if changes_minor(spec, node) and not drain_of(spec, node) and not is_distribution(spec.version):
+    is_drained = drain_of(spec, node, with_kubelets=with_kubelets) is not None
+    if changes_minor(spec, node) and not is_drained and not is_distribution(spec.version):
         yield "the kubelet's minor version changes without a drain, which Kubernetes does not support; set drain"
 
 

@@ -352,8 +352,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """If set, each node downloads and checks the image before it starts: without a cordon or a slot, also outside the
     windows and while the job is suspended. By default a node downloads the image once it has started."""
     skip_drain: bool | None = None
-    """Whether the target kubernetes leaves the Pods running when a node's minor version changes. By default it drains
-    the node then, even without drain. Default false."""
+    """Whether the targets kubelet and kubernetes leave the Pods running when a node's minor version changes. By default
+    they drain the node then, even without drain. Default false."""
 
     def __post_init__(self) -> None:
         """Read an empty string as the default, because a template renders a value that is not set that way."""
@@ -511,6 +511,9 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """The digests that the cloud looked up at the start, by architecture. They apply to every node of the job."""
     builds: Annotated[tuple[Build, ...] | None, max_items(limits.MAX_ARCHITECTURES)] = None
     """If the job has no digests, the build that its first node of each architecture resolved. It binds the others."""
+    drains_kubelets: bool | None = None
+    """Whether a node is drained when its kubelet's minor version changes, although spec.drain is not set. That is
+    decided at the start."""
     total: field_types.Count = 0
     """The number of nodes."""
     pending: field_types.Count = 0

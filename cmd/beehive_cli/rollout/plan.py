@@ -134,7 +134,7 @@ def headlines(expected: Preview) -> list[str]:
     if reverting := _find_reverting(snapshot):
         head.append(f"These return to {template.version} before the stages, and keep their data: {some(reverting)}.")
     ordered = [snapshot.observed.nodes[name] for _, names in expected.stages for name in names]
-    head += drain_remarks(template, ordered)
+    head += drain_remarks(snapshot.rollout.spec.job_spec(), ordered, snapshot.observed.nodes)
     if servers := [node.metadata.name for node in ordered if upgrades_control_plane(template, node)]:
         head += kubeadm_order(servers)
     return head

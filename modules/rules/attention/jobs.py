@@ -243,7 +243,7 @@ def _deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
         return parse_time(entry.since) + timeout if is_downloading else 0.0
     is_confirming = entry.reason_code == ReasonCode.WAITING_CONFIRMATION
     timeout += entry.wait_seconds or (_CONFIRMATION_SECONDS if is_confirming else 0)
-    timeout += (spec.drain or api.Drain()).timeout_seconds  # The target kubernetes drains without `drain`.
+    timeout += (spec.drain or api.Drain()).timeout_seconds  # A new minor version drains without `drain`.
     timeout += spec.verification().timeout_seconds + spec.verification().min_ready_seconds
     return parse_time(entry.since) + timeout
 

@@ -42,7 +42,8 @@ def assert_back_at_old_version(cluster, containers):
 
 
 def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, record_property):
-    upgrade = "".join(blocks(PAGE, "4. Upgrade"))
+    """The lab's Pod has no controller, so this takes the page's advice for that."""
+    upgrade = "".join(blocks(PAGE, "4. Upgrade")).replace("edge-7 --yes", "edge-7 --skip-drain --yes")
     record_property("transcript", workstation.type(upgrade))
     entry = cluster.entries("first")["edge-7"]
     assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", f"v{OLD}", f"v{NEW}")
@@ -253,7 +254,7 @@ def test_hub_in_its_pod_downloads_from_a_registry_with_a_private_ca(cluster, wor
     wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, "the old replicas have ended", 240, pause=1)
     edge.type(f"rm -rf /etc/kubeedge/targets/kubelet/upgrade/v{NEW}")  # An earlier job may have downloaded it.
     with reaching_only_the_hub(edge):
-        job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait"
+        job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait --skip-drain"
         workstation.type(f"beehive job create ahead {job} --prefetch 1 --suspend --yes")
         wait_until(lambda: cluster.entries("ahead").get(edge.name, {}).get("prefetch"), "the prefetch", 300, pause=1)
         entry = cluster.entries("ahead")[edge.name]
@@ -274,9 +275,9 @@ def start_drain(cluster, workstation, name, node, *values):
     account = ("--as", "system:serviceaccount:kubeedge:beehive")
     may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
     wait_until(lambda: cluster.api.succeeds(*may_evict), "the permission applies", 60, pause=1)
-    return lambda: cluster.create_job(
-        name, target="kubelet", version="v1.34.8", image=IMAGE, nodeNames=[node], drain={}
-    )
+    is_minor = not cluster.api.get("node", node)["status"]["nodeInfo"]["kubeletVersion"].startswith("v1.34.")
+    drain = {"skipDrain": False} if is_minor else {"drain": {}}  # A new minor version drains by default.
+    return lambda: cluster.create_job(name, target="kubelet", version="v1.34.8", image=IMAGE, nodeNames=[node], **drain)
 
 
 def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation, containers, record_property):

@@ -26,7 +26,7 @@ workstation = pytest.fixture(workstation_of, name="workstation")
 OLD, NEW = "1.33.4", "1.34.3"
 UPGRADING = "upgrading-beehive.md"
 ROLLOUT = f"""beehive rollout create north --target kubelet --version v{NEW} --image registry.example/kubelet --yes \\
-  --selector node-role.kubernetes.io/edge \\
+  --selector node-role.kubernetes.io/edge --skip-drain \\
   --stage 'canary selector=kubernetes.io/hostname=edge-8 soak=0s approval=Manual' --stage rest"""
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]

@@ -75,7 +75,9 @@ class Cluster:
         return {entry["nodeName"]: entry for entry in status.get("nodeStatus", [])}
 
     def create_job(self, name: str, **spec: Any) -> None:
-        """Create a NodeUpgradeJob with `kubectl apply`."""
+        """Create a NodeUpgradeJob with `kubectl apply`. A kubelet keeps its Pods, unless the test says otherwise."""
+        if spec.get("target") == "kubelet" and "drain" not in spec:
+            spec.setdefault("skipDrain", True)
         kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
         self.api.apply({**kind, "metadata": {"name": name}, "spec": spec})
 

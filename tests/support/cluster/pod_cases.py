@@ -114,7 +114,7 @@ class PodCase:
             return "configupdatejobs"
         rollout = {
             "selector": {"matchLabels": {"kubernetes.io/hostname": self.name}},
-            "template": spec | {"version": f"v{version}", "image": IMAGE},
+            "template": spec | {"version": f"v{version}", "image": IMAGE, "skipDrain": True},
             "stages": [{"name": "all", "soakSeconds": soak}],
         }
         kind = {"apiVersion": "beehive.kubeedge.io/v1alpha1", "kind": "NodeRollout"}

@@ -17,7 +17,7 @@ from beehive_cli.job.plan import preview as plan
 from beehive_cli.job.plan.etcd import with_verdict
 from beehive_cli.job.plan.image import check_image
 from modules.rollout.config import Prometheus
-from modules.rules.kubeadm import drain_of
+from modules.rules.kubeadm import drain_of, drains_kubelets
 
 
 async def preview(
@@ -40,9 +40,9 @@ async def preview(
     # Drains and `waitFor` matter only for the nodes that would start, now or after a wait.
     names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
     existing = [name for name in names if name in nodes_by_name]
-    drained = {
-        name for name in existing if disrupts(job.spec, nodes_by_name[name]) and drain_of(job.spec, nodes_by_name[name])
-    }
+    with_kubelets = drains_kubelets(job.spec, nodes_by_name)
+    disrupted = (name for name in existing if disrupts(job.spec, nodes_by_name[name]))
+    drained = {name for name in disrupted if drain_of(job.spec, nodes_by_name[name], with_kubelets=with_kubelets)}
     waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name, readable)
     remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))

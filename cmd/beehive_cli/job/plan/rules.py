@@ -22,7 +22,7 @@ from beehive.api.objects.nodeupgradejob import (
 )
 from beehive.environment import rfc3339
 from beehive.text import some
-from modules.rules.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
+from modules.rules.kubeadm import NO_WAY_BACK, drain_of, drains_kubelets, upgrades_control_plane
 from modules.rules.skew import is_control_plane, server_versions, step_of
 from modules.taskmanager.cloud.features.skew.rules import check_skew
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
@@ -115,14 +115,15 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
     targets = [] if work_of(spec) else [target_of(node, spec.target) for node in started]
     if count := sum(1 for target in targets if target and target.reboots):
         result.append(f"{count:,} of the hosts may reboot.")
-    return [*result, *drain_remarks(spec, started), *_control_plane_order(job, started)]
+    return [*result, *drain_remarks(spec, started, nodes), *_control_plane_order(job, started)]
 
 
-def drain_remarks(spec: NodeUpgradeJobSpec, nodes: Sequence[Node]) -> list[str]:
-    """Say which of these nodes are drained."""
+def drain_remarks(spec: NodeUpgradeJobSpec, started: Sequence[Node], nodes: Mapping[str, Node]) -> list[str]:
+    """Say which of the `started` nodes are drained."""
     if spec.drain:
         return [] if spec.target == AGENT_TARGET else ["Each node is drained first."]
-    drained = [node.metadata.name for node in nodes if drain_of(spec, node)]
+    with_kubelets = drains_kubelets(spec, nodes)
+    drained = [node.metadata.name for node in started if drain_of(spec, node, with_kubelets=with_kubelets)]
     return [f"These are drained first, because their minor version changes: {some(drained)}."] if drained else []
 
 

@@ -36,6 +36,7 @@ from beehive.api.validation.size import base_size, fits
 from beehive.api.values.limits import MAX_NODES
 from beehive.environment import rfc3339
 from beehive.text import some
+from modules.rules.kubeadm import drains_kubelets
 from modules.rules.selection import selected
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
@@ -101,6 +102,7 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     )
     if errors:
         return _invalid(job, begun, errors, context.now)
+    begun = _replace(begun, drains_kubelets=drains_kubelets(job.spec, context.nodes) or None)
     entries = first_entries(names, job, context)
     status = counted(begun, all_fitted(entries, (), job))
     status = _replace(status, conditions=accepted(job, status, (), context.now))

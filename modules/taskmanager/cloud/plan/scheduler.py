@@ -59,7 +59,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     note_last_end(job, entries, context)
     note_clearance(job, entries, context)
-    for index, entry in _in_turn(job.spec, entries):
+    for index, entry in _in_turn(job, entries):
         if slots <= 0 or budget.is_overdrawn:
             break
 
@@ -82,9 +82,9 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     return notes
 
 
-def _in_turn(spec: NodeUpgradeJobSpec, entries: list[NodeEntry]) -> Iterable[tuple[int, NodeEntry]]:
+def _in_turn(job: NodeUpgradeJob, entries: list[NodeEntry]) -> Iterable[tuple[int, NodeEntry]]:
     """Return the entries with their indexes. Where one drain could use up every window, requeued nodes go last."""
-    if spec.windows and spec.drain:
+    if job.spec.windows and (job.spec.drain or job.status.drains_kubelets):
         return sorted(enumerate(entries), key=lambda item: item[1].since)
     return enumerate(entries)
 

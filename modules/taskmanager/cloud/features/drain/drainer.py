@@ -194,7 +194,7 @@ class Drainer(PreparationStep):
         state = self._cache.states.get(owner.uid)
         if state is None or not owner.disruptive:
             return None
-        settings = drain_of(state.job.spec, self._cache.nodes.get(node))
+        settings = drain_of(state.job.spec, self._cache.nodes.get(node), with_kubelets=state.job.status.drains_kubelets)
         if settings is None:
             return None
         entry = state.entry(node)

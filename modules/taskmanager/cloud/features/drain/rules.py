@@ -6,19 +6,20 @@ from beehive.api.nodes.node import Node
 from beehive.api.objects.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
 from beehive.environment import parse_time
 from beehive.messages.drain import NodePod
-from modules.rules.kubeadm import drain_of
+from modules.rules.kubeadm import drain_of, drains_kubelets
 from modules.rules.selection import selected
 from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.result import OK, Failed, Result
 
 _GRACE_SECONDS = 60
 """The time that a drain still gets after a leader change or an outage of the API server."""
-_BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor version changes"
+_BY_DEFAULT = ", or set skipDrain; a node is drained when its minor version of Kubernetes changes"
 
 
 def check_access(job: NodeUpgradeJob, nodes: Mapping[str, Node], ask: Callable[[], Result[object]]) -> Result[object]:
     """Check that the controller may evict Pods, if a new job drains any node. `ask` looks up that permission."""
-    drains = job.spec.drain or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
+    others = (drain_of(job.spec, nodes.get(name), with_kubelets=False) for name in selected(job.spec, nodes))
+    drains = job.spec.drain or drains_kubelets(job.spec, nodes) or any(others)
     access = ask() if drains else OK
     if isinstance(access, Failed):
         return Failed(f"spec.drain: {access.reason}{'' if job.spec.drain else _BY_DEFAULT}")
@@ -27,7 +28,7 @@ def check_access(job: NodeUpgradeJob, nodes: Mapping[str, Node], ask: Callable[[
 
 def is_drain_aborted(job: NodeUpgradeJob, node: Node | None) -> bool:
     """Return whether an abort has stopped the drain of a node that is not prepared yet, so that it never will be."""
-    return job.spec.abort and drain_of(job.spec, node) is not None
+    return job.spec.abort and drain_of(job.spec, node, with_kubelets=job.status.drains_kubelets) is not None
 
 
 def times_out_at(drain: Drain, entry: NodeEntry, resumed_at: float) -> float:

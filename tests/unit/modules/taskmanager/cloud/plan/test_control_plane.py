@@ -8,7 +8,7 @@ from beehive.api.nodes.node import CONTROL_PLANE_LABEL, NodeCondition
 from beehive.api.objects.nodeupgradejob import Drain, Rollback, Verification
 from beehive_cli.job import rollback
 from beehive_cli.job.plan.preview import lines, preview
-from modules.rules.kubeadm import drain_of
+from modules.rules.kubeadm import drain_of, drains_kubelets
 from modules.rules.node_warnings import host_warnings
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.plan import plan
@@ -39,7 +39,7 @@ class Run:
     def __init__(self, *names, **spec):
         self.nodes = {name: host(name) for name in ("worker", "cp-1", "cp-2")}
         defaults = {"version": MINOR, "concurrency": 5, "failure_tolerate": "1", "allow_quorum_loss": True}
-        self.job = a_job(*(names or self.nodes), target="kubernetes", **defaults | spec)
+        self.job = a_job(*(names or self.nodes), **{"target": "kubernetes"} | defaults | spec)
         self.api_server, self.now, self.drain_access = OLD, START, OK
 
     def plan(self, **reports):
@@ -121,16 +121,59 @@ def test_control_plane_is_never_rolled_back():
 
 def test_minor_upgrade_drains_by_default_and_needs_the_permission():
     specs = ({}, {"version": PATCH}, {"skip_drain": True})
-    assert [drain_of(Run(**spec).job.spec, host("worker")) for spec in specs] == [Drain(), None, None]
+    assert [drain_of(Run(**spec).job.spec, host("worker"), with_kubelets=False) for spec in specs] == [
+        Drain(),
+        None,
+        None,
+    ]
     run = Run()
     run.drain_access = Failed("set the chart value allowDrain")
     run.plan()
     assert "set the chart value allowDrain, or set skipDrain" in run.job.status.conditions[0].message
 
 
-def test_kubelet_target_keeps_its_behaviour_and_warns():
+def drain_in(run):
+    return drain_of(run.job.spec, run.nodes["worker"], with_kubelets=run.job.status.drains_kubelets)
+
+
+def test_kubelet_drains_for_a_minor_version_or_is_refused_with_both_ways():
+    run = Run("worker", target="kubelet")
+    run.api_server = MINOR
+    text = "\n".join(lines(preview(run.job, [], {"worker": host("worker"), "other": host("other")}, START, MINOR)))
+    assert ("These are drained first" in text, "without a drain" in text) == (True, False)
+    run.plan()
+    assert drain_in(run) == Drain()
+    run = Run("worker", target="kubelet")
+    run.drain_access = Failed("set the chart value allowDrain")
+    run.plan()
+    assert "set the chart value allowDrain, or set skipDrain" in run.job.status.conditions[0].message
+
+
+@pytest.mark.parametrize(
+    "spec", [{"version": PATCH}, {"skip_drain": True}, {"rollback": Rollback()}, {"version": f"{MINOR}+k3s1"}]
+)
+def test_kubelet_needs_no_drain_otherwise(spec):
+    run = Run("worker", target="kubelet", **spec)
+    run.drain_access = Failed("set the chart value allowDrain")
+    run.plan()
+    assert (drain_in(run), run.job.status.conditions[0].status) == (None, "True")
+
+
+def test_kubelet_is_not_drained_in_a_repair_or_by_a_job_that_began_without_that():
+    run = Run("worker", target="kubelet", allow_not_ready=True)
+    run.plan()
+    assert drain_in(run) == Drain()
+    run.nodes["worker"] = host("worker", ready=False)
+    assert drain_in(run) is None
+    run.nodes["worker"] = host("worker")
+    run.job = replace(run.job, status=replace(run.job.status, drains_kubelets=None))
+    run.plan()
+    assert drain_in(run) is None
+
+
+def test_kubelet_of_the_only_node_is_not_drained_and_warns():
     spec, nodes = a_job("worker", target="kubelet", version=MINOR).spec, {"worker": host("worker")}
-    assert drain_of(spec, nodes["worker"]) is None
+    assert not drains_kubelets(spec, nodes)
     skips, undrained = host_warnings(spec, nodes)
     assert ("use the target kubernetes" in skips, "without a drain" in undrained) == (True, True)
 
