@@ -88,8 +88,8 @@ def problems_of(report: Report | None, turn: Turn | None, now: float) -> list[Pr
 
 def describe_unobserved(control_planes: list[str]) -> str:
     return (
-        f"nothing observes etcd on the control planes {some(control_planes)}: they restart one at a time, but even if "
-        "the member on another one is dead"
+        f"nothing observes etcd on the control planes {some(control_planes)}: they restart one at a time, and wait "
+        "while another is not Ready, but a dead member on a Ready Node goes unnoticed"
     )
 
 

@@ -392,7 +392,7 @@ class Model:
         attempt = entry.attempt
         host = _host(world, attempt.node)
         is_rollback = entry.phase != "in progress"
-        is_withdrawn = not is_rollback and rules.endangers_quorum(_job(attempt.job), attempt.node, verdict)
+        is_withdrawn = not is_rollback and rules.endangers_quorum(_job(attempt.job), attempt.node, {}, verdict)
         command = "cancel" if is_withdrawn else "start"
         if entry.last_command == command or not host.is_connected:
             return world

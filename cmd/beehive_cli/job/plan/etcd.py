@@ -11,7 +11,7 @@ from beehive.api.objects.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgrade
 from beehive.messages.etcd import QuorumEvaluated
 from beehive_cli.etcd.status import describe_unobserved
 from beehive_cli.job.plan.preview import Group, Preview
-from modules.taskmanager.cloud.features.etcd.rules import is_server, objection, runs_etcd
+from modules.taskmanager.cloud.features.etcd.rules import is_server, objection, runs_etcd, wait_for_peers
 from modules.taskmanager.cloud.features.etcd.version import version_objection, version_warning
 from modules.taskmanager.cloud.rules.model import End
 
@@ -26,7 +26,7 @@ def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEv
         for name in group.nodes:
             outcome = group.phase, group.why
             if group.phase == IN_PROGRESS:
-                outcome = _outcome_for_etcd(spec, nodes[name], verdict, now) or outcome
+                outcome = _outcome_for_etcd(spec, nodes[name], nodes, verdict, now) or outcome
             regrouped[outcome].append(name)
     groups = [Group(phase, why, tuple(names)) for (phase, why), names in regrouped.items()]
     groups.sort(key=lambda group: group.phase != IN_PROGRESS)
@@ -41,14 +41,15 @@ def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEv
 
 
 def _outcome_for_etcd(
-    spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvaluated, now: float
+    spec: NodeUpgradeJobSpec, node: Node, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float
 ) -> tuple[str, str] | None:
     """Return the phase and its reason for a Node that would start, or None if the job does not affect etcd there."""
     name = node.metadata.name
     if not is_server(name, {name: node}, verdict) or not disrupts(spec, node):
         return None
     if not runs_etcd(node, verdict):
-        return _IN_TURN
+        wait = wait_for_peers(spec, name, nodes, verdict)
+        return (PENDING, wait.reason) if wait else _IN_TURN
     held = version_objection(spec, node, verdict) or objection(name, spec, verdict, now)
     if isinstance(held, End):
         return held.phase, held.reason

@@ -64,7 +64,7 @@ def _expire_entry(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     unprepared = name in context.updates.preparation.unfinished
     is_window_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     etcd = context.facts(EtcdFacts)
-    is_needed_by_etcd = endangers_quorum(job, name, etcd.quorum) or name in etcd.without_turn
+    is_needed_by_etcd = endangers_quorum(job, name, context.index.servers, etcd.quorum) or name in etcd.without_turn
     has_lost_drain = unprepared and is_drain_aborted(job, context.nodes.get(name))
     is_cut_short = not entry.action_flow and (is_window_closed or is_needed_by_etcd or has_lost_drain or is_halted(job))
 

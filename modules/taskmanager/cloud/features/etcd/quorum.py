@@ -143,7 +143,9 @@ class QuorumTracker(Feature):
         return {
             start: "etcd needs this node for its quorum"
             for start in assignments
-            if rules.endangers_quorum(self._cache.states[start.uid].job, start.node, self._verdict)
+            if rules.endangers_quorum(
+                self._cache.states[start.uid].job, start.node, self._cache.index.servers, self._verdict
+            )
         }
 
     # ---- commands ---------------------------------------------------------------------------------------------------

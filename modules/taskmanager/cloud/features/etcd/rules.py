@@ -8,6 +8,8 @@ stopped since.
 If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
 reports that it is free, which requeues it.
 
+Without a report, only the Nodes say anything about the members, so a control plane waits while another is not Ready.
+
 A verdict is the etcd manager's result of one probe of the members. Its critical nodes are those without which etcd
 would lose its quorum.
 """
@@ -17,9 +19,11 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_etcd
+from beehive.api.nodes.inventory import target_of
+from beehive.api.nodes.node import CONTROL_PLANE_LABEL, Node, is_etcd, is_ready
 from beehive.api.objects.etcd import END_TURN, Turn
-from beehive.api.objects.kinds import kind_of
+from beehive.api.objects.kind_specs import Reboot, work_of
+from beehive.api.objects.kinds import disrupts, kind_of
 from beehive.api.objects.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.objects.waits import WaitCode
 from beehive.environment import rfc3339
@@ -78,8 +82,7 @@ def is_member(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) ->
 
 def is_server(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
     """Return whether the host takes turns with others. A control plane does, even if nobody observes its etcd."""
-    labels = (nodes[name].metadata.labels or {}) if name in nodes else {}
-    return not labels.keys().isdisjoint(API_SERVER_LABELS) or is_member(name, nodes, verdict)
+    return (name in nodes and _runs_api_server(nodes[name])) or is_member(name, nodes, verdict)
 
 
 def probe_of(verdict: QuorumEvaluated) -> Probe:
@@ -200,12 +203,46 @@ def _wait_for_turn(attempt: Attempt, facts: EtcdFacts) -> Wait | None:
     return Wait(WaitCode.ETCD, turn.describe(), remedy=f"if that host is idle or switched off, run {END_TURN}")
 
 
+def wait_for_peers(
+    spec: NodeUpgradeJobSpec, name: str, servers: Mapping[str, Node], verdict: QuorumEvaluated
+) -> Wait | None:
+    """Return why a control plane whose etcd nobody observes may not go down. `servers` may include other Nodes."""
+    node = servers.get(name)
+    if node is None or verdict.observed_at is not None or spec.allow_quorum_loss or not disrupts(spec, node):
+        return None
+    if not _runs_api_server(node) or runs_etcd(node, verdict):
+        return None
+    # Several broken kubelets must not block each other's repair, which leaves their members running.
+    if not is_ready(node) and not _may_stop_member(spec, node):
+        return None
+    peers = (peer for peer in servers.values() if peer is not node and _runs_api_server(peer))
+    down = sorted(peer.metadata.name for peer in peers if not is_ready(peer))
+    if not down:
+        return None
+    return Wait(
+        WaitCode.CONTROL_PLANE,
+        f"etcd may need it for its quorum, because control-plane node {down[0]} is not Ready",
+        remedy=f"repair {down[0]}; if it has left the cluster and etcd for good, run `kubectl delete node {down[0]}`",
+    )
+
+
+def _runs_api_server(node: Node) -> bool:
+    return not (node.metadata.labels or {}).keys().isdisjoint(API_SERVER_LABELS)
+
+
+def _may_stop_member(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    target = target_of(node, spec.target)
+    return isinstance(work_of(spec), Reboot) or target is None or target.reboots or target.runs_kubeadm
+
+
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
     verdict = context.facts(EtcdFacts).quorum
     node = context.nodes[entry.node_name]
-    if context.facts(EtcdFacts).is_preview or not runs_etcd(node, verdict):
+    if context.facts(EtcdFacts).is_preview:
         return ALLOW
+    if not runs_etcd(node, verdict):
+        return wait_for_peers(job.spec, entry.node_name, context.index.servers, verdict) or ALLOW
 
     # `allowQuorumLoss` does not lift the rule for etcd's version. That rule decides last, so that it uses a recent
     # probe too.
@@ -228,9 +265,10 @@ def _due_at(entry: NodeEntry, context: PlanContext) -> float:
     return max(idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
 
 
-def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:
-    """Return whether the latest verdict says that etcd needs this assigned node, so that it must not go on."""
-    return name in verdict.critical_nodes and kind_of(job).disrupts and not job.spec.allow_quorum_loss
+def endangers_quorum(job: NodeUpgradeJob, name: str, servers: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
+    """Return whether etcd needs this assigned node, or may do so, so that it must not go on."""
+    is_critical = name in verdict.critical_nodes and kind_of(job).disrupts and not job.spec.allow_quorum_loss
+    return is_critical or wait_for_peers(job.spec, name, servers, verdict) is not None
 
 
 def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
