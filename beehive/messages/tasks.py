@@ -10,6 +10,7 @@ from msgspec import UNSET, Struct, UnsetType
 from beehive.api.nodes.installed_release import Installation
 from beehive.api.objects.kind_specs import Work
 from beehive.api.objects.nodeupgradejob import ActionResult, Build, ImageResult
+from beehive.api.objects.rehearsal import Finding
 from beehive.api.objects.remarks.codes import Remark
 from beehive.message import Command
 from beehive.messages.logins import RegistryLogin
@@ -248,7 +249,9 @@ class PrefetchTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pref
     spec: TaskSpec | None
     """What to download, or None to stop. A partial download is kept."""
     attempt: int = 0
-    """Always 0, because a prefetch belongs to no attempt."""
+    """0, unless this is the check before the drain of an attempt."""
+    rehearses: bool | UnsetType = UNSET
+    """Whether the host runs the whole of `Check`, and reports all its obstacles. It still changes nothing."""
 
 
 class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.prefetch-report"):
@@ -261,9 +264,11 @@ class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pr
     reason: str = ""
     """Why the prefetch failed."""
     attempt: int = 0
-    """Always 0, as in `PrefetchTask`."""
+    """As in the `PrefetchTask`."""
     code: str | UnsetType = UNSET
-    """For a reboot, the reason code with which its check has ended."""
+    """For a reboot or a rehearsal, the reason code with which the check has ended."""
+    findings: tuple[Finding, ...] | UnsetType = UNSET
+    """With the result of a rehearsal, all that it has found."""
 
 
 class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch-health"):
@@ -282,7 +287,7 @@ class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch
     needs_answer: bool = False
     """Whether the host observes the target now, and sends its inventory with `sent_at` as `Health.asked_at`."""
     attempt: int = 0
-    """Always 0, as in `PrefetchTask`."""
+    """Always 0, because a watch belongs to no attempt."""
     is_promoted: bool = False
     """Whether a person has promoted the release that the target runs."""
 

@@ -745,13 +745,91 @@ spec:
                 format: int32
                 minimum: 0
                 maximum: 2147483647
+              rehearse:
+                description: If set in place of nodeNames and labelSelector, the job
+                  changes nothing. Its nodes only run its checks, and status.rehearsal
+                  lists all obstacles. It is deleted an hour after its end, unless
+                  it has another TTL.
+                type: object
+                properties:
+                  nodeNames:
+                    description: The names of the nodes to check, at most 5000. Set
+                      either nodeNames or labelSelector.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 253
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*)$
+                    maxItems: 5000
+                    x-kubernetes-list-type: atomic
+                  labelSelector:
+                    description: Selects the nodes to check by their labels. Set either
+                      nodeNames or labelSelector.
+                    type: object
+                    properties:
+                      matchLabels:
+                        description: Labels that a node must have, with these values.
+                        type: object
+                        additionalProperties:
+                          type: string
+                          maxLength: 63
+                          default: ''
+                        maxProperties: 64
+                      matchExpressions:
+                        description: Requirements that must all be met, in addition
+                          to matchLabels.
+                        type: array
+                        items:
+                          type: object
+                          properties:
+                            key:
+                              description: The label key.
+                              type: string
+                              maxLength: 317
+                            operator:
+                              description: In, NotIn, Exists or DoesNotExist.
+                              type: string
+                              enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                            values:
+                              description: The values for In and NotIn. Exists and
+                                DoesNotExist take none.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 63
+                              maxItems: 256
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - key
+                          - operator
+                          x-kubernetes-validations:
+                          - rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
+                              && size(self.values) > 0)
+                            message: In and NotIn need values, Exists and DoesNotExist
+                              take none
+                        maxItems: 64
+                        x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - rule: (has(self.nodeNames) && size(self.nodeNames) > 0) || has(self.labelSelector)
+                  message: give exactly one of nodeNames and labelSelector
+                - rule: '!(has(self.nodeNames) && size(self.nodeNames) > 0) || !has(self.labelSelector)'
+                  message: give exactly one of nodeNames and labelSelector
             required:
             - version
             x-kubernetes-validations:
             - rule: (has(self.nodeNames) && size(self.nodeNames) > 0) || has(self.labelSelector)
+                || has(self.rehearse)
               message: give exactly one of nodeNames and labelSelector
             - rule: '!(has(self.nodeNames) && size(self.nodeNames) > 0) || !has(self.labelSelector)'
               message: give exactly one of nodeNames and labelSelector
+            - rule: '!has(self.rehearse) || !((has(self.nodeNames) && size(self.nodeNames)
+                > 0) || has(self.labelSelector))'
+              message: a rehearsal has its nodeNames or labelSelector only inside
+                rehearse; move it there
             - rule: has(self.version) == has(oldSelf.version) && (!has(self.version)
                 || self.version == oldSelf.version)
               message: version cannot change after creation (only abort, retry, suspend
@@ -862,6 +940,10 @@ spec:
                 || self.pauseSeconds == oldSelf.pauseSeconds)
               message: pauseSeconds cannot change after creation (only abort, retry,
                 suspend and the TTL can); create a new job
+            - rule: has(self.rehearse) == has(oldSelf.rehearse) && (!has(self.rehearse)
+                || self.rehearse == oldSelf.rehearse)
+              message: rehearse cannot change after creation (only abort, retry, suspend
+                and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
             - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',
@@ -1307,6 +1389,85 @@ spec:
                   format: int32
                   minimum: 0
                   maximum: 2147483647
+              rehearsal:
+                description: With spec.rehearse, the progress and the findings. Such
+                  a job has no nodeStatus.
+                type: object
+                properties:
+                  total:
+                    description: The number of selected nodes.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  finished:
+                    description: The number of nodes that have their result.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  passed:
+                    description: The number of nodes that have passed all checks.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  blocked:
+                    description: The number of nodes that have an obstacle.
+                    type: integer
+                    default: 0
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  findings:
+                    description: Once the rehearsal has ended, what it has found,
+                      beginning with the obstacles.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        verdict:
+                          description: Obstacle if the real job would fail or wait
+                            there, NotChecked, Warning, or LeftOut if it would skip
+                            the node.
+                          type: string
+                          enum:
+                          - Obstacle
+                          - NotChecked
+                          - Warning
+                          - LeftOut
+                        message:
+                          description: What was found on the first of the nodes, and
+                            its remedy.
+                          type: string
+                        details:
+                          description: Further lines from that node, such as what
+                            kubeadm has printed.
+                          type: array
+                          items:
+                            type: string
+                          maxItems: 12
+                          x-kubernetes-list-type: atomic
+                        nodes:
+                          description: The names of the nodes, as far as the object
+                            has room.
+                          type: array
+                          items:
+                            type: string
+                        moreNodes:
+                          description: The number of further nodes.
+                          type: integer
+                          format: int32
+                          minimum: 0
+                          maximum: 2147483647
+                      required:
+                      - verdict
+                      - message
+                    maxItems: 50
+                    x-kubernetes-list-type: atomic
               v1alpha1:
                 description: The parts of a status written through v1alpha1 that this
                   version cannot express. Only the conversion webhook uses it.

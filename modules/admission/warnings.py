@@ -33,6 +33,7 @@ def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: st
 
 def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[str, str]) -> Iterator[str]:
     """Yield the warnings about the nodes that the job selects. `held` maps a node to its unfinished job."""
+    spec = spec.rehearsed()
     names = selected(spec, nodes)
     if not names:
         kind = f"node with target {spec.target}" if spec.target else "edge node"

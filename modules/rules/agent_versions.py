@@ -13,6 +13,8 @@ from beehive.api.values.version import all_numbers
 PREVIOUS_RELEASE = "v0.9.0"
 """The oldest release whose agents are fully served."""
 KEEPS_DATA_BY_DEFAULT = "v0.10.0"
+REHEARSES = "v0.10.0"
+"""An earlier agent would take a rehearsal for a prefetch."""
 TOO_OLD = "its agent is too old"
 SEE_STATUS = "beehive status prints the command that upgrades it"
 

@@ -62,7 +62,9 @@ UNHEALTHY = ReasonCode.UNHEALTHY
 ROLLBACK_UNSUPPORTED = ReasonCode.ROLLBACK_UNSUPPORTED
 INVALID = "Invalid"
 NOTHING_SELECTED = "NothingSelected"
-"""These two are reasons of a whole job, and never of a node."""
+OBSTACLES_FOUND = "ObstaclesFound"
+NO_OBSTACLE_FOUND = "NoObstacleFound"
+"""These four are reasons of a whole job, and never of a node."""
 
 RETRIED = frozenset(
     {

@@ -146,7 +146,7 @@ class Upgrader:
         self._logins = LoginStore()
         self._endpoint = endpoint
         async with anyio.create_task_group() as group:
-            self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
+            self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._run_alone)
             group.start_soon(self._watch_targets, endpoint, watching)
             endpoint.ready()
             async for envelope in endpoint.messages():
@@ -295,7 +295,7 @@ class Upgrader:
         """Run one step and publish its result. If the agent's shutdown cancels the step, nothing is published."""
         done = None
         try:
-            runner = self._running = await self._runner_for(endpoint, task)
+            runner = self._running = await self._runner_for(task, endpoint.publish)
             with scope:
                 if task.step not in STOPPABLE:  # Until the result, the cloud must not take the target for healthy.
                     self._changing = task.spec.target
@@ -324,7 +324,11 @@ class Upgrader:
             group.cancel_scope.cancel()
         return done
 
-    async def _runner_for(self, endpoint: Endpoint, task: Task) -> _Runner:
+    async def _run_alone(self, task: RunStep, progressed: Callable[[object], object]) -> StepDone:
+        """Run a step of which the task manager knows nothing."""
+        return await (await self._runner_for(task, progressed)).run()
+
+    async def _runner_for(self, task: Task, publish: Callable[[ConfirmationGiven | StepProgress], object]) -> _Runner:
         hosts = self._hosts
         spec = task.spec
         row = row_for(hosts.layout, spec.work)
@@ -332,7 +336,7 @@ class Upgrader:
             make = row.load()
             assert isinstance(make, type)
             assert isinstance(spec.work, Pull)
-            return make(self._config, task, spec.work, self._logins, endpoint.publish, self._downloaded)
+            return make(self._config, task, spec.work, self._logins, publish, self._downloaded)
         if row.scope == "machine":
             host = await anyio.to_thread.run_sync(hosts.whole)
         elif known := hosts.known(spec.target):
@@ -340,7 +344,7 @@ class Upgrader:
         else:
             host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
         return StepRunner(
-            Step(host, task, endpoint.publish, self._environment.now, self._downloaded, check_edits),
+            Step(host, task, publish, self._environment.now, self._downloaded, check_edits),
             hosts.installed,
             self._invalid,
             self._own,

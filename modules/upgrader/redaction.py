@@ -114,9 +114,9 @@ def describe_error(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-def sanitised(text: str) -> str:
-    """Sanitise a text for use in a job status and shorten it to 256 characters."""
-    return shortened(without_secrets(one_line(text)), MAX_REASON)
+def sanitised(text: str, limit: int = MAX_REASON) -> str:
+    """Sanitise a text for use in a job status, and shorten it to `limit` characters."""
+    return shortened(without_secrets(one_line(text)), limit)
 
 
 def log_excerpt(log: Sequence[str]) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from beehive.api.crd import schema_rules, upgrade_job_crd
 from beehive.api.crd.openapi import Additions, merged, struct_schema
-from beehive.api.crd.schema_rules import ABORT_IS_FINAL, ONE_SELECTOR, Rule, cel, immutable
+from beehive.api.crd.schema_rules import ABORT_IS_FINAL, SELECTOR_OR_REHEARSAL, Rule, cel, immutable
 from beehive.api.objects.kinds import CONTROL, PULLS, JobKind, own_fields
 from beehive.api.objects.nodeupgradejob import (
     ActionResult,
@@ -97,9 +97,11 @@ def _spec(kind: JobKind, additions: Additions) -> Schema:
     for name, default in kind.defaults.items():
         fields[name]["default"] = default
     if not kind.template:
-        return _object(fields, [*ONE_SELECTOR, ABORT_IS_FINAL], own.get("required", []))
+        return _object(fields, [*SELECTOR_OR_REHEARSAL, ABORT_IS_FINAL], own.get("required", []))
     # KubeEdge nests this kind's fields in a template. Only Beehive's `CONTROL` fields stay at the top level.
-    nested = _object({name: schema for name, schema in fields.items() if name not in CONTROL}, [*ONE_SELECTOR], [])
+    nested = _object(
+        {name: schema for name, schema in fields.items() if name not in CONTROL}, [*SELECTOR_OR_REHEARSAL], []
+    )
     outer = _object({name: fields[name] for name in CONTROL}, [ABORT_IS_FINAL], [kind.template])
     outer["properties"] = {kind.template: {"description": "The images and the nodes.", **nested}, **outer["properties"]}
     return outer

@@ -10,12 +10,14 @@ from beehive.api.crd.openapi import Additions
 from beehive.api.objects.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJobSpec,
+    Rehearse,
     SelectorRequirement,
     Verification,
     WaitCondition,
     Window,
 )
 from beehive.api.v1alpha1 import objects as v1alpha1
+from beehive.api.validation.job_rules import SELECTOR_BESIDE_REHEARSE
 from beehive.api.values import limits
 from beehive.api.values.field_limits import CEL_RULES, Schema
 from beehive.api.values.field_types import NOT_A_VERSION
@@ -68,6 +70,11 @@ ONE_SELECTOR = (
     (f"({_NAMED}) || has(self.labelSelector)", _ONE_OF),
     (f"!({_NAMED}) || !has(self.labelSelector)", _ONE_OF),
 )
+SELECTOR_OR_REHEARSAL = (
+    (f"({_NAMED}) || has(self.labelSelector) || has(self.rehearse)", _ONE_OF),
+    ONE_SELECTOR[1],
+    (f"!has(self.rehearse) || !(({_NAMED}) || has(self.labelSelector))", SELECTOR_BESIDE_REHEARSE),
+)
 ABORT_IS_FINAL = (
     "!self.abort || self.retry == oldSelf.retry",
     "retry cannot change in an aborted job; create a new job",
@@ -85,8 +92,14 @@ OF_OBJECTS: Additions = {
             "abort": cel(("self || !oldSelf", "an abort cannot be undone; create a new job")),
             "retry": _RETRY,
         },
-        **cel(*ONE_SELECTOR, *immutable(NodeUpgradeJobSpec.__struct_encode_fields__), ABORT_IS_FINAL, _THREE_NUMBERS),
+        **cel(
+            *SELECTOR_OR_REHEARSAL,
+            *immutable(NodeUpgradeJobSpec.__struct_encode_fields__),
+            ABORT_IS_FINAL,
+            _THREE_NUMBERS,
+        ),
     },
+    Rehearse: cel(*ONE_SELECTOR),
     v1alpha1.JobSpec: cel(*ONE_SELECTOR, *immutable(v1alpha1.JobSpec.__struct_encode_fields__)),
     NodeEntry: {"properties": {"imageStatus": None, "changes": None}},  # only other kinds have these
     Verification: cel(

@@ -32,8 +32,9 @@ from beehive.api.validation.field_errors import FieldError
 
 Json = dict[str, Any]
 
-SELECTION = ("nodeNames", "labelSelector", "timeoutSeconds", "concurrency", "failureTolerate")
-"""The spec fields that all of KubeEdge's kinds have."""
+SELECTORS = ("nodeNames", "labelSelector")
+SELECTION = (*SELECTORS, "timeoutSeconds", "concurrency", "failureTolerate", "rehearse")
+"""The spec fields that all of KubeEdge's kinds have, and `rehearse`, which takes the place of a selector."""
 CONTROL = ("onOffline", "allowNotReady", "windows", "suspend", "abort", "retry", "ttlSecondsAfterFinished")
 """The spec fields that Beehive adds to every kind."""
 DISRUPTION = (

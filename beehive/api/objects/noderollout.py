@@ -30,6 +30,7 @@ PLURAL = "noderollouts"
 NOT_IN_TEMPLATE = (
     "nodeNames",
     "labelSelector",
+    "rehearse",
     "suspend",
     "abort",
     "retry",

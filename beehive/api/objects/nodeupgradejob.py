@@ -5,13 +5,14 @@ applied both here and in the schema, so an object means the same whether or not 
 field's annotation has its limits, from which the schema and the validation are derived.
 """
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import force_setattr
 
 from beehive.api.objects.meta import Conditions, ObjectMeta
+from beehive.api.objects.rehearsal import RehearsalStatus
 from beehive.api.objects.remarks.codes import Remark
 from beehive.api.objects.waits import WaitStatus
 from beehive.api.values import field_types, limits, window_spelling
@@ -261,6 +262,15 @@ class Prefetch(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """The maximum number of nodes that download at once. Default 10."""
 
 
+class Rehearse(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The nodes of a rehearsal. They stand here so that whatever drops this field finds no node to change."""
+
+    node_names: field_types.NodeNames | None = None
+    """The names of the nodes to check, at most 5000. Set either nodeNames or labelSelector."""
+    label_selector: LabelSelector | None = None
+    """Selects the nodes to check by their labels. Set either nodeNames or labelSelector."""
+
+
 _DEFAULT_VERIFICATION = Verification()
 _Windows = Annotated[
     tuple[Window, ...], max_items(16, "a job has at most {most} windows; list several days in one window")
@@ -370,6 +380,15 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     rollback does not wait, and neither does a node whose target is Down or Unhealthy. By default nothing is checked."""
     pause_seconds: field_types.Seconds | None = None
     """Seconds for which no node starts after one has finished. The same nodes are exempt as from waitFor. Default 0."""
+    rehearse: Rehearse | None = None
+    """If set in place of nodeNames and labelSelector, the job changes nothing. Its nodes only run its checks, and
+    status.rehearsal lists all obstacles. It is deleted an hour after its end, unless it has another TTL."""
+
+    def rehearsed(self) -> Self:
+        """Return the spec of the real job that this one rehearses, or this spec if it is no rehearsal."""
+        if self.rehearse is None:
+            return self
+        return msgspec.structs.replace(self, rehearse=None, **msgspec.structs.asdict(self.rehearse))
 
     @property
     def is_rollback(self) -> bool:
@@ -544,6 +563,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """The logs of the first 32 nodes that failed, as far as the object has room. `beehive job logs` prints them."""
     warnings: dict[str, field_types.Count] | None = None
     """For each code of a remark that warns, such as VolumesEmptied, the number of nodes that have it."""
+    rehearsal: RehearsalStatus | None = None
+    """With spec.rehearse, the progress and the findings. Such a job has no nodeStatus."""
     v1alpha1: dict[str, Any] | None = None
     """The parts of a status written through v1alpha1 that this version cannot express. Only the conversion webhook uses
     it."""

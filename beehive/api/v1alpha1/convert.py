@@ -22,6 +22,7 @@ from beehive.api.objects.nodeupgradejob import (
     Drain,
     ImageDigests,
     Prefetch,
+    Rehearse,
     Rollback,
     RollbackKeepingData,
     Verification,
@@ -77,6 +78,7 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     rollback_keeping_data: RollbackKeepingData | UnsetType | None = UNSET
     wait_for: tuple[WaitCondition, ...] | UnsetType | None = UNSET
     pause_seconds: int | UnsetType | None = UNSET
+    rehearse: Rehearse | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}

@@ -29,6 +29,7 @@ from beehive.api.values.version import is_version_for
 
 NO_SELECTOR = "both NodeNames and LabelSelector are NOT specified"
 TWO_SELECTORS = "both NodeNames and LabelSelector are specified"
+SELECTOR_BESIDE_REHEARSE = "a rehearsal has its nodeNames or labelSelector only inside rehearse; move it there"
 
 
 def problems(spec: NodeUpgradeJobSpec) -> list[str]:
@@ -64,6 +65,9 @@ def _kubeedge_rules(spec: NodeUpgradeJobSpec) -> Iterator[FieldError]:
 
 
 def _one_selector(spec: NodeUpgradeJobSpec) -> Iterator[FieldError]:
+    if spec.rehearse is not None and (spec.node_names or spec.label_selector is not None):
+        yield FieldError("spec.rehearse", SELECTOR_BESIDE_REHEARSE)
+    spec = spec.rehearsed()
     if not spec.node_names and spec.label_selector is None:
         yield FieldError("spec", NO_SELECTOR, names_path=False)
     elif spec.node_names and spec.label_selector is not None:
@@ -92,7 +96,7 @@ def _rollback(spec: NodeUpgradeJobSpec, path: str) -> Iterator[FieldError]:
     if spec.image_digest_gatter not in (None, ImageDigests()):
         detail = "a rollback uses no image, so its digest cannot be checked; remove this field"
         yield FieldError(f"{path}.imageDigestGatter", detail)
-    names = set(spec.node_names or ())
+    names = set(spec.rehearsed().node_names or ())
     versions = (spec.rollback.node_versions if spec.rollback else None) or {}
     if unlisted := [name for name in versions if name not in names]:
         yield FieldError(f"{path}.rollback.nodeVersions", f"{quoted(unlisted[0])} is not listed in spec.nodeNames")

@@ -23,6 +23,7 @@ from beehive.api.objects.nodeupgradejob import (
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.display.formatting import parse_time
+from beehive_cli.job import findings
 from beehive_cli.job.client import Jobs
 from beehive_cli.job.explain import ended
 from modules.rules.job_retries import refuse_resume, refuse_retry, retry_command
@@ -178,6 +179,9 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
             f"Job {name} has not ended within {timeout:g} s and is still running. To see "
             f"why, run: beehive job describe {name}"
         ) from None
+    if last.status.rehearsal:
+        console.print("\n".join(findings.describe(last)), soft_wrap=True, markup=False)
+        return last.status.phase == COMPLETED and not findings.has_obstacle(last)
     for line in (*display.cut_messages(last), final_summary(last)):
         console.print(line, soft_wrap=not console.is_terminal, markup=False)
     if last.status.phase == COMPLETED and not last.status.successful:

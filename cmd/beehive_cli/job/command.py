@@ -34,7 +34,7 @@ from beehive_cli.cluster.options import (
 )
 from beehive_cli.cluster.verbs import GroupWithSynonyms
 from beehive_cli.display.formatting import columns, wrapped
-from beehive_cli.job import actions, build, render
+from beehive_cli.job import actions, build, rehearsal, render
 from beehive_cli.job.client import Jobs, StoredJob
 from beehive_cli.job.spec_options import duration, joined, manifests_of, moment, spec_options
 from beehive_cli.job.validate import validate
@@ -187,7 +187,8 @@ def watch(name: str, timeout: float | None, require_all: bool, where: Cluster) -
 @where
 @output
 @click.option("--at", default="", callback=moment, metavar="TIME", help="Plan for this time: 2027-01-02T22:00+01:00.")
-def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> None:
+@rehearsal.option
+def plan(output: str | None, at: float | None, rehearse: bool, where: Cluster, **flags: Any) -> int:
     """Show what a job would do, without creating it.
 
     With -f, it also takes a reboot policy, and plans one job for all of its nodes.
@@ -196,14 +197,20 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
     if output == "name":
         raise click.UsageError("a plan has no name; use -o wide, json or yaml")
-    plans = _previews(where, manifests_of("", flags, where, with_policies=True), at)
+    manifests = manifests_of("", flags, where, with_policies=True)
+    plain = []
+    is_blocked = False
+    for manifest, expected in zip(manifests, _previews(where, manifests, at), strict=True):
+        if output not in ("json", "yaml"):
+            lines(job_plan.lines(expected, everything=output == "wide", screen=columns()))
+        result = rehearsal.run(where, manifest, output) if rehearse else rehearsal.NOT_RUN
+        plain.append(job_plan.plain(expected) | result.plain)
+        is_blocked |= result.is_blocked
     if output in ("json", "yaml"):
-        plain = [job_plan.plain(expected) for expected in plans]
         show(plain[0] if len(plain) == 1 else {"items": plain}, output)
-        return
-    for expected in plans:
-        lines(job_plan.lines(expected, everything=output == "wide", screen=columns()))
-    click.echo("Nothing was changed.")
+    else:
+        click.echo("Nothing was changed.")
+    return EXIT_FAILED if is_blocked else EXIT_OK
 
 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list["Preview"]:

@@ -26,6 +26,7 @@ from beehive.api.values.tolerance import tolerance
 from beehive.text import some
 from beehive_cli.display.formatting import format_duration, parse_time
 from beehive_cli.display.waits import describe_waits
+from beehive_cli.job import findings
 from beehive_cli.job.node_table import change_of
 from modules.rules.job_retries import retry_command
 from modules.rules.unhealthy_hosts import list_unhealthy
@@ -114,6 +115,8 @@ def remaining(job: NodeUpgradeJob, now: float) -> float | None:
 
 def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
     """Explain what the job is waiting for or how it ended, and what the operator can do."""
+    if job.status.rehearsal:
+        return findings.describe(job)
     if ended(job):
         return [*_end(job), *_remedies(job)]
     if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):

@@ -191,6 +191,8 @@ def change_of(job: NodeUpgradeJob, node: str | None = None) -> str:
 
 def phase_of(job: NodeUpgradeJob) -> str:
     phase = job.status.phase or "new"
+    if job.spec.rehearse:
+        return f"{phase}, rehearsal"
     if phase in (api.COMPLETED, api.FAILURE):
         return phase
     if job.metadata.deletion_timestamp:

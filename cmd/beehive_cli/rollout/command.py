@@ -30,6 +30,7 @@ from beehive_cli.cluster.options import (
 )
 from beehive_cli.cluster.verbs import GroupWithSynonyms
 from beehive_cli.display.formatting import columns, wrapped
+from beehive_cli.job import rehearsal
 from beehive_cli.job.spec_options import duration
 from beehive_cli.rollout import actions, build, check_options, render
 from beehive_cli.rollout import plan as rollout_plan
@@ -150,7 +151,8 @@ def watch(name: str, timeout: float | None, where: Cluster) -> int:
 @where
 @click.option("-o", "--output", type=click.Choice(["wide", "json", "yaml"]), help="wide, json, yaml: name all nodes.")
 @check_options.prometheus
-def plan(name: str, output: str | None, prometheus: str, where: Cluster, **flags: Any) -> None:
+@rehearsal.option
+def plan(name: str, output: str | None, prometheus: str, rehearse: bool, where: Cluster, **flags: Any) -> int:
     """Show which nodes each stage would take, without changing anything.
 
     With only a NAME, it shows what is left of that rollout. With a spec for an existing name, it previews the edit.
@@ -159,11 +161,14 @@ def plan(name: str, output: str | None, prometheus: str, where: Cluster, **flags
     wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
     expected = rollout_plan.preview(wanted, do(where, _read), now())
     checks = check_options.run(wanted.spec, where, prometheus)
+    if output not in ("json", "yaml"):
+        lines([*rollout_plan.lines(expected, everything=bool(output), screen=columns()), *check_options.lines(checks)])
+    result = rehearsal.run(where, rollout_plan.as_job(expected), output) if rehearse else rehearsal.NOT_RUN
     if output in ("json", "yaml"):
-        show(check_options.added_to(rollout_plan.plain(expected), checks), output)
+        show(check_options.added_to(rollout_plan.plain(expected), checks) | result.plain, output)
     else:
-        lines(rollout_plan.lines(expected, everything=bool(output), screen=columns()))
-        lines([*check_options.lines(checks), "Nothing was changed."])
+        lines(["Nothing was changed."])
+    return EXIT_FAILED if result.is_blocked else EXIT_OK
 
 
 # ---- commands that change rollouts ----------------------------------------------------------------------------------

@@ -14,9 +14,10 @@ from msgspec import Struct
 from beehive.api.nodes.node import Node, is_ready
 from beehive.api.objects import noderollout as api
 from beehive.api.objects.noderollout import NodeRollout, Stage
-from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
+from beehive.api.objects.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.api.objects.waits import line_of
 from beehive.api.validation.rollout_rules import rollout_warnings
+from beehive.api.values.limits import MAX_NODES
 from beehive.api.values.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import some
@@ -74,6 +75,16 @@ def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
     snapshot = snapshot_of(previewed, cluster, now)
     rows = zip(snapshot.status.stages or (), allocate(snapshot, exact=True), strict=True)
     return Preview(snapshot, [(share, choose(snapshot, share)) for row, share in rows if row.phase != api.PASSED])
+
+
+def as_job(expected: Preview) -> dict[str, Any]:
+    """Return the manifest of one job for all nodes of the rollout."""
+    snapshot = expected.snapshot
+    if 0 < len(snapshot.selected) <= MAX_NODES:
+        spec = msgspec.structs.replace(snapshot.template, node_names=tuple(snapshot.selected), label_selector=None)
+    else:
+        spec = msgspec.structs.replace(snapshot.template, label_selector=snapshot.rollout.spec.selector)
+    return {"kind": KIND, "spec": msgspec.json.decode(msgspec.json.encode(spec))}
 
 
 def plain(expected: Preview) -> dict[str, Any]:

@@ -124,7 +124,7 @@ class Objects(Struct, frozen=True, kw_only=True):
 
     nodes: Mapping[str, Node] = {}
     jobs: Sequence[NodeUpgradeJob] = ()
-    """The jobs of all kinds."""
+    """The jobs of all kinds, apart from rehearsals."""
     rollouts: Sequence[NodeRollout] = ()
     policies: Sequence[NodeRebootPolicy] = ()
     has_all_owners: bool = True
@@ -166,7 +166,7 @@ class Objects(Struct, frozen=True, kw_only=True):
 
         return cls(
             nodes={node.metadata.name: node for node in read(NODE, nodes)},
-            jobs=[job for kind, items in jobs.items() for job in read(kind, items)],
+            jobs=[job for kind, items in jobs.items() for job in read(kind, items) if not job.spec.rehearse],
             rollouts=read(noderollout.KIND, rollouts),
             policies=read(noderebootpolicy.KIND, policies),
             has_all_owners=not isinstance(rollouts, Unreadable) and not isinstance(policies, Unreadable),

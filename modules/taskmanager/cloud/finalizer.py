@@ -3,6 +3,7 @@
 A finished job carries no finalizer, so it can be deleted, and the CRD with it, after Beehive was uninstalled.
 """
 
+from beehive.api.objects import rehearsal
 from beehive.api.objects.kinds import kind_of
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import from_rfc3339, parse_time
@@ -118,6 +119,8 @@ def _removal(job: NodeUpgradeJob) -> PatchOperation:
 def _expires_at(state: JobState) -> float | None:
     """Return the wall-clock time at which the job expires, or None if it has no TTL or still has work to do."""
     ttl = state.job.spec.ttl_seconds_after_finished
+    if ttl is None and state.job.spec.rehearse:
+        ttl = rehearsal.DEFAULT_TTL
     if ttl is None or state.active or state.deleting or state.has_finalizer:
         return None
     if state.write.is_in_flight or state.pending or state.after_success():

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from enum import Enum
 from itertools import takewhile, zip_longest
 
+from msgspec.structs import replace
+
 from beehive.api.objects.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
@@ -90,6 +92,9 @@ class ReportHandler:
         body = message.body
         if isinstance(body, PrefetchReport):
             for feature in self._features:
+                if instead := feature.as_task_report(node, body):
+                    await self.handle(replace(message, body=instead))
+                    return
                 is_handled = await feature.on_prefetch_report(node, body)
                 if is_handled:
                     break

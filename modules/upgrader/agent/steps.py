@@ -19,6 +19,7 @@ from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.kind import ABORTED, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.request import load_request
+from modules.upgrader.host.health.obstacles import independent, note_unchecked
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
 from modules.upgrader.kinds.table import row_for
@@ -56,7 +57,13 @@ class StepRunner:
 
     async def run(self) -> StepDone:
         """Run the step, or detect that it has already completed, and return its result."""
-        return step_done(self._task, await run_guarded(self._task, self._outcome, self._step.now))
+        return step_done(self._task, await run_guarded(self._task, self._outcome_or_obstacle, self._step.now))
+
+    async def _outcome_or_obstacle(self) -> Outcome:
+        with independent():
+            return await self._outcome()
+        note_unchecked("the checks that come after its obstacle")  # Only a rehearsal gets here.
+        return Outcome()
 
     async def _outcome(self) -> Outcome:
         task = self._task
@@ -74,7 +81,8 @@ class StepRunner:
         if not outcome.ok or task.step != CHECK:
             return outcome
         if not outcome.code:  # A check that passes with a code has found that there is nothing to do.
-            await anyio.to_thread.run_sync(self._check_probes)
+            with independent():
+                await anyio.to_thread.run_sync(self._check_probes)
 
         # Tell the cloud for how long hooks, Pods, the link and a reboot may keep the host silent beyond the timeout.
         extra_seconds = outcome.wait_seconds + self._total_hook_timeout() + task.spec.stop_lease_wait

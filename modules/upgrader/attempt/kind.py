@@ -27,10 +27,11 @@ from modules.upgrader.attempt.record import Plan, Record, open_records
 from modules.upgrader.attempt.request import AttemptRequest, plan_of
 from modules.upgrader.host.health import checks
 from modules.upgrader.host.health.checks import CheckFailure, ExplainedError
+from modules.upgrader.host.health.obstacles import independent, is_rehearsal
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import attempt_key, checked_version
-from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
+from modules.upgrader.redaction import MAX_REASON, describe_error, log_excerpt, sanitised
 
 Task: TypeAlias = RunStep | WatchStep
 PREFETCH = "Prefetch"
@@ -64,7 +65,7 @@ class Step(Struct, frozen=True):
 
     host: Host
     task: Task
-    publish: Callable[[ConfirmationGiven | StepProgress], None]
+    publish: Callable[[ConfirmationGiven | StepProgress], object]
     now: Callable[[], float] = time.time
     downloaded: Counter[str] | None = None
     check_edits: Callable[[Host, str, str | None], list[str]] = lambda _host, _version, _asker: []
@@ -120,6 +121,10 @@ class Step(Struct, frozen=True):
         limits = self.host.config.limits
         disks = {path: self.host.layout.below(path) for path in limits.disk_paths}
         failure = checks.check_usage(self.task.spec.check_items, disks, limits)
+        if failure and failure.code == ReasonCode.CHECK_FAILED and is_rehearsal():
+            with independent():
+                raise UnavailableError(failure.reason)
+            return None
         if failure and failure.code == ReasonCode.CHECK_FAILED and _is_retried(self.task):
             return replace(failure, code=ReasonCode.TEMPORARY_FAILURE)
         return failure
@@ -152,25 +157,29 @@ async def run_guarded(
     with boundary.guarding(job=task.job, step=task.step) as guard:
         try:
             outcome = await action()
-        except DeferredError as deferral:
-            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=deferral.line, wait_seconds=RETRY_SECONDS)
-            if task.revert:  # An attempt that has changed the host cannot begin again.
-                outcome = Outcome(
-                    False, ReasonCode.ROLLBACK_FAILED, f"not rolled back: {deferral.line}", to_version=task.spec.version
-                )
-        except Busy as error:
-            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(now()))
-        except ExplainedError as error:
-            outcome = replace(_failure_outcome(error.reason, task), log=log_excerpt(error.lines))
-        except UnavailableError as error:
-            outcome = _failure_outcome(describe_error(error), task)
-            if _is_retried(task):
-                outcome = replace(outcome, code=ReasonCode.TEMPORARY_FAILURE)
-        except (RejectedError, OSError) as error:
-            outcome = _failure_outcome(describe_error(error), task)
+        except (RejectedError, UnavailableError, Busy, OSError) as error:
+            outcome = outcome_of_error(error, task, now)
     if guard.error:
         outcome = _failure_outcome(f"internal error {guard.incident}: {describe(guard.error)}", task)
     return replace(outcome, reason=sanitised(outcome.reason))
+
+
+def outcome_of_error(
+    error: Exception, task: Task, now: Callable[[], float] = time.time, limit: int = MAX_REASON
+) -> Outcome:
+    """Return the outcome of a step that an expected error has ended. Its reason has at most `limit` characters."""
+    if isinstance(error, DeferredError) and task.revert:  # An attempt that has changed the host cannot begin again.
+        reason = f"not rolled back: {error.line}"
+        return Outcome(False, ReasonCode.ROLLBACK_FAILED, reason, to_version=task.spec.version)
+    if isinstance(error, DeferredError):
+        return Outcome(ok=False, code=ReasonCode.BUSY, reason=sanitised(error.line), wait_seconds=RETRY_SECONDS)
+    if isinstance(error, Busy):
+        return Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(now()))
+    if isinstance(error, ExplainedError):
+        return replace(_failure_outcome(sanitised(error.reason, limit), task), log=log_excerpt(error.lines))
+    outcome = _failure_outcome(sanitised(describe_error(error), limit), task)
+    is_temporary = isinstance(error, UnavailableError) and _is_retried(task)
+    return replace(outcome, code=ReasonCode.TEMPORARY_FAILURE) if is_temporary else outcome
 
 
 def step_done(task: Task, outcome: Outcome) -> StepDone:

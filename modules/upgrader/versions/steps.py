@@ -29,6 +29,7 @@ from modules.upgrader.host.health.checks import (
     check_tool,
     check_version,
 )
+from modules.upgrader.host.health.obstacles import independent, is_rehearsal
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start, kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
@@ -125,21 +126,27 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
     host = step.host
     of_backup: list[str] = []
     if spec.stop_lease_wait and not spec.rollback_keeping_data:
-        await anyio.to_thread.run_sync(restorable.check_no_member_data, host)
+        with independent():
+            await anyio.to_thread.run_sync(restorable.check_no_member_data, host)
     if spec.from_backup:
         of_backup = await anyio.to_thread.run_sync(_check_backup, step)
     else:
-        await anyio.to_thread.run_sync(edgecore_start.check_upgrade, host, version, spec.upgrade_tool)
+        with independent():
+            await anyio.to_thread.run_sync(edgecore_start.check_upgrade, host, version, spec.upgrade_tool)
     installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     if has_image:
         build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version)
     else:
         build = await anyio.to_thread.run_sync(installer.fetched_build, step, current)
-    silent_seconds = await anyio.to_thread.run_sync(installer.check, step, current)
+    silent_seconds = 0.0
+    with independent():
+        silent_seconds = await anyio.to_thread.run_sync(installer.check, step, current)
     # The job's timeout already covers the configured soak time, so only the excess is added.
     silent_seconds += await anyio.to_thread.run_sync(host.soak) - host.config.soak
-    remarks = [] if spec.from_backup else await anyio.to_thread.run_sync(_check_paths, step)
+    remarks = []
+    with independent():
+        remarks = [] if spec.from_backup else await anyio.to_thread.run_sync(_check_paths, step)
     details = "; ".join(filter(None, (*of_backup, preflight.kubeadm_advice(host), installer_warning)))
     note = write_message("", remarks, sanitised(details))
     return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silent_seconds)
@@ -260,7 +267,7 @@ def _check_backup(step: Step) -> list[str]:
     origin = step.task.spec.origin
     is_automatic = origin is not None and not origin.undone
     of_data = check_way_back(step.host, backup, keeps_data=keeps_data, is_automatic=is_automatic)
-    of_edits = step.check_edits(step.host, step.version, None if is_automatic else step.key)
+    of_edits = step.check_edits(step.host, step.version, None if is_automatic or is_rehearsal() else step.key)
     return [*of_data, *of_edits, *preview.warnings]
 
 
@@ -286,9 +293,9 @@ def _clean_up(step: Step, installed: str) -> None:
 async def _stage(step: Step, version: str) -> CheckFailure | None:
     host = step.host
     spec = step.task.spec
-    await anyio.to_thread.run_sync(preflight.check_replaceable, host)
-    await anyio.to_thread.run_sync(restorable.check_paths, host)
-    await anyio.to_thread.run_sync(restorable.check_database_exists, host)
+    for check in (preflight.check_replaceable, restorable.check_paths, restorable.check_database_exists):
+        with independent():
+            await anyio.to_thread.run_sync(check, host)
     check_signable(host, spec.upgrade_tool, spec.image)
     download = Download(host, spec.timeout_seconds, step.report, step.downloaded)
     if requests.needs_image(host, spec):

@@ -89,6 +89,7 @@ def preview(
     There are two steps. The planner first runs as if all nodes could start at once, which shows those that would be
     skipped or fail. The rules that depend on the time or on the order of nodes are then applied to the rest.
     """
+    job = msgspec.structs.replace(job, spec=job.spec.rehearsed())
     other_jobs = [other for other in others if reference(other) != reference(job)]
     if errors := problems(job.spec):
         raise RejectedError(f"The job would be rejected: {'; '.join(errors)}")
@@ -165,7 +166,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
     elif job.spec.is_rollback and not work_of(job.spec):
         yield "It is a rollback: each host restores the program and configuration of its backup, and keeps its data."
     if isinstance(work_of(job.spec), ConfigUpdate) and not job.spec.is_rollback:
-        yield "This plan has not checked the fields. Each host does that before it changes anything."
+        yield "This plan has not checked the fields. With --rehearse, each host does that now."
     if exists:
         yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."
 

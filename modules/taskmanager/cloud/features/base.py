@@ -72,6 +72,10 @@ class Feature:
     def on_final_report(self, state: JobState, node: str, report: TaskReport) -> None:
         """Note a final report that has yet to be stored."""
 
+    def as_task_report(self, node: str, report: PrefetchReport) -> TaskReport | None:
+        """Return the report that is to be handled instead, if this one ends an attempt."""
+        return None
+
     async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
         """Return True if the feature has handled the report, so that no later feature gets it."""
         return False

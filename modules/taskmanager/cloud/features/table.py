@@ -7,7 +7,8 @@ from modules.taskmanager.cloud.features.etcd.quorum import QuorumTracker
 from modules.taskmanager.cloud.features.images.digests import DigestResolver
 from modules.taskmanager.cloud.features.images.logins import PullLogins
 from modules.taskmanager.cloud.features.prefetch.prefetcher import Prefetcher
-from modules.taskmanager.cloud.features.reboot.queries import RebootQueries
+from modules.taskmanager.cloud.features.rehearsal.queries import HostQueries
+from modules.taskmanager.cloud.features.rehearsal.rehearser import Rehearser
 from modules.taskmanager.cloud.features.replicas.last_node import LastNode
 from modules.taskmanager.cloud.features.skew.server_version import ServerVersion
 from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
@@ -17,7 +18,7 @@ from modules.taskmanager.cloud.term import Term
 
 FEATURES: list[type[Feature]] = [
     # The steps that prepare a node, in order.
-    RebootQueries,  # A host that needs no reboot is not touched.
+    HostQueries,  # A host that needs no reboot, or would refuse after its drain, is not touched.
     PodBaseline,  # The cordon's patch stores its list.
     CordonPatcher,
     Drainer,
@@ -29,6 +30,7 @@ FEATURES: list[type[Feature]] = [
     QuorumTracker,
     WorkloadChecker,
     Verifier,
+    Rehearser,
     Prefetcher,  # It stops any prefetch that no earlier feature knows.
 ]
 

@@ -38,6 +38,8 @@ _ENDED = (COMPLETED, FAILURE)
 
 def events(before: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> tuple[RecordEvent, ...]:
     """Return the Events for the write that changed `before` to `job.status`. The job's end follows its progress."""
+    if job.spec.rehearse:
+        return ()
     changed = tuple(_changed(before, job.status))
     summary = tuple(_summary(before, job))
     progress = tuple(_progress(before, job, changed))
@@ -54,7 +56,8 @@ def warnings_since(time: str, job: NodeUpgradeJob, nodes: Mapping[str, Node]) ->
         if entry.phase in (FAILURE, UNKNOWN) or entry.reason_code == codes.ROLLBACK_REQUESTED
     )
     recent_events = list(_of_nodes(job, [(entry, entry) for entry in entries if entry.since >= time], nodes))
-    if status.phase in _ENDED and status.reason != codes.INVALID and (status.completion_time or "") >= time:
+    has_end_event = status.phase in _ENDED and status.reason != codes.INVALID and not job.spec.rehearse
+    if has_end_event and (status.completion_time or "") >= time:
         recent_events.append(_end_event(job))
     return [event for event in recent_events if event.warning]
 

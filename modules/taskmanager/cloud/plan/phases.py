@@ -43,7 +43,7 @@ from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
 from modules.taskmanager.cloud.features.images.rules import digests_for
 from modules.taskmanager.cloud.features.prefetch.rules import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.features.verification.rules import has_verifications, verify
-from modules.taskmanager.cloud.plan import changed_hosts
+from modules.taskmanager.cloud.plan import changed_hosts, rehearsal
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.gates import first_entries, reachable
 from modules.taskmanager.cloud.plan.logs import with_logs
@@ -122,6 +122,8 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     """Return the next status of a job in Init or InProgress. The steps update `entries` in place."""
     if is_auto_suspended(job):
         return _plan_auto_suspended(job, context)
+    if job.spec.rehearse:
+        return rehearsal.next_status(job, context)
     old = entries_of(job.status)
     entries = list(context.merged[job.metadata.uid])
     _adopt(job, entries, context.now)

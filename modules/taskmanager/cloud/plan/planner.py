@@ -70,6 +70,7 @@ class Planner:
             needs_api_server_version=self._context.needs_api_server_version,
             health_requests=tuple(self._context.health_requests),
             workload_questions=self._context.workload_questions,
+            rehearsal_questions=self._context.rehearsal_questions,
         )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:

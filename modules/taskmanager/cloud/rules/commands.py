@@ -8,7 +8,7 @@ from beehive.api.nodes.inventory import inventory_of
 from beehive.api.nodes.node import Node
 from beehive.api.nodes.rollout_records import origin_of, release_of
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob
-from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
+from beehive.messages.tasks import CancelTask, RollBackTask, StartTask, TaskSpec
 from modules.rules.agent_versions import takes_settings_for_data
 from modules.taskmanager.cloud.rules.builds import needs_binding
 from modules.taskmanager.cloud.rules.entries import deadline
@@ -22,23 +22,28 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | N
     The lease is rounded down to tenths of a second, so that nodes that start together get identical commands, which
     CloudHub encodes only once.
     """
+    return StartTask(
+        job=job.metadata.name,
+        uid=job.metadata.uid,
+        attempt=entry.attempt,
+        spec=spec_for(job, entry.node_name, node),
+        lease_seconds=math.floor(10 * lease(job, entry, now, node)) / 10,
+    )
+
+
+def spec_for(job: NodeUpgradeJob, name: str, node: Node | None) -> TaskSpec:
+    """Return what this node checks and does."""
     spec = replace(
-        task_spec(job.spec, job.status.digests, entry.node_name),
-        origin=origin_of(job, entry.node_name),
+        task_spec(job.spec, job.status.digests, name),
+        origin=origin_of(job, name),
         has_offered_digests=release_of(job).has_offered_digests,
         minimum_version=release_of(job).minimum,
         needs_build=needs_binding(job),
         builds=job.status.builds or (),
     )
     if spec.rollback_keeping_data and node and takes_settings_for_data(inventory_of(node), job.spec.target):
-        spec = replace(spec, rollback=True, rollback_keeping_data=False)
-    return StartTask(
-        job=job.metadata.name,
-        uid=job.metadata.uid,
-        attempt=entry.attempt,
-        spec=spec,
-        lease_seconds=math.floor(10 * lease(job, entry, now, node)) / 10,
-    )
+        return replace(spec, rollback=True, rollback_keeping_data=False)
+    return spec
 
 
 def roll_back_task(job: NodeUpgradeJob, entry: NodeEntry) -> RollBackTask:

@@ -12,7 +12,7 @@ from beehive.api.objects.nodeupgradejob import JobStatus, NodeEntry, NodeUpgrade
 from beehive.api.objects.waits import WaitCode
 from beehive.messages.fleet import Session
 from beehive.messages.tasks import TaskReport, WatchHealth
-from modules.rules.agent_versions import can_run, is_too_old
+from modules.rules.agent_versions import REHEARSES, can_run, is_too_old
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from modules.taskmanager.cloud.rules.result import Result
 
@@ -54,6 +54,10 @@ class Fleet(Struct, frozen=True):
     def is_served(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is known to be recent enough for every command."""
         return not is_too_old(self.agent_versions.get(node))
+
+    def rehearses(self, node: str) -> bool:
+        """Return whether the node is connected with an agent that is known to be able to rehearse."""
+        return not is_too_old(self.agent_versions.get(node), REHEARSES)
 
     def awaits_version(self, node: str) -> bool:
         """Return whether the node is connected with an agent that has yet to report its version."""
@@ -196,6 +200,8 @@ class Plan(Struct, frozen=True):
     health_requests: tuple[tuple[str, WatchHealth], ...] = ()
     workload_questions: Mapping[str, WorkloadQuestion] = {}
     """By UID of each job whose `waitFor` must be checked, what to check."""
+    rehearsal_questions: Mapping[str, Sequence[str]] = {}
+    """By UID of each rehearsal that was planned, the nodes whose hosts have yet to answer."""
 
 
 class Holder(Struct, frozen=True):
@@ -237,6 +243,7 @@ class PlanContext:
         self.other_jobs: dict[str, OtherJobs] = {}
         """By UID of such a job, how other jobs limit it."""
         self.workload_questions: dict[str, WorkloadQuestion] = {}
+        self.rehearsal_questions: dict[str, list[str]] = {}
         self._computed: dict[Hashable, Any] = {type(facts): facts for facts in updates.facts}
 
     @cached_property

@@ -13,6 +13,7 @@ from modules.clients.linux import resources
 from modules.rules.kubeadm import NO_WAY_BACK
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import KEADM, DiskSpace, require_disk_space
+from modules.upgrader.host.health.obstacles import independent, is_rehearsal, note_unchecked
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import etcd, kubeadm
 from modules.upgrader.host.kubernetes.cri import Cri
@@ -50,9 +51,16 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
         path = kubeadm.manifest_path(tool.layout, kubeadm.API_SERVER)
         raise RejectedError(f"the API server's version cannot be read from the image in {path}; repair that file")
     if problem := version_problem(tool.version, tool.cluster_version, running):
-        raise RejectedError(problem)
-    kubelet_file = check_edits(tool)
-    check_kubelet(tool.host, tool.kubelet, kubelet_file)
+        if tool.is_control_plane or not (is_rehearsal() and numbers(tool.cluster_version)):
+            raise RejectedError(problem)
+        note_unchecked("kubeadm's own checks of a worker need the upgraded control plane")
+    kubelet_file = None
+    with independent():
+        kubelet_file = None if problem else check_edits(tool)
+    with independent():
+        check_kubelet(tool.host, tool.kubelet, kubelet_file)
+    if problem:
+        return
     if tool.is_control_plane:
         _check_control_plane(tool, report)
     report("running kubeadm's preflight checks")
@@ -60,14 +68,17 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
 
 
 def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
-    require_disk_space(with_headroom(tool.host.config, _disk_space(tool)))
+    with independent():
+        require_disk_space(with_headroom(tool.host.config, _disk_space(tool)))
     if tool.applies and not tool.begun:
         report("running kubeadm upgrade plan")
-        tool.plan()
+        with independent():
+            tool.plan()
     runtime = endpoint.find(tool.host.config)
     for image in _images(tool):
         report(f"providing {image}")
-        anyio.run(_provide_image, Cri(runtime.socket, runtime.origin), image)
+        with independent():
+            anyio.run(_provide_image, Cri(runtime.socket, runtime.origin), image)
 
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str | None:

@@ -9,6 +9,7 @@ from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.health.obstacles import note_unchecked
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.kinds.kubeadm.change import KubeadmChange
@@ -35,6 +36,8 @@ def _check(step: Step, current: str) -> float:
     # safe, because the upgrade itself repeats it.
     if not spec.require_confirmation:
         check_upgrade(Kubeadm(host, spec.version, programs), lambda text: anyio.from_thread.run_sync(step.report, text))
+    else:
+        note_unchecked("kubeadm's checks run only after the host's administrator has confirmed the upgrade")
     return silence(host)
 
 

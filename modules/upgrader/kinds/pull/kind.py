@@ -34,7 +34,7 @@ class PullStep:
         task: RunStep | WatchStep,
         work: Pull,
         logins: LoginStore,
-        publish: Callable[[StepProgress], None],
+        publish: Callable[[StepProgress], object],
         downloaded: Counter[str],
     ) -> None:
         self._config = config

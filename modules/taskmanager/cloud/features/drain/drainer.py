@@ -17,7 +17,7 @@ from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNode
 from beehive.messages.kubernetes import Unreachable
 from modules.rules.kubeadm import drain_of
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
+from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep, find_feature
 from modules.taskmanager.cloud.features.drain.rules import (
     check_access,
     describe,
@@ -26,6 +26,7 @@ from modules.taskmanager.cloud.features.drain.rules import (
     times_out_at,
     to_evict,
 )
+from modules.taskmanager.cloud.features.rehearsal.queries import HostQueries
 from modules.taskmanager.cloud.features.replicas.rules import list_elsewhere
 from modules.taskmanager.cloud.lookup import Lookup
 from modules.taskmanager.cloud.rules.model import End, Wait
@@ -121,7 +122,8 @@ class Drainer(PreparationStep):
         now = self._term.environment.now()
         if isinstance(listed, Unreachable):
             drain.resumed_at = now
-        return Failed(obstacle) if now >= times_out_at(*assignment, drain.resumed_at) else Pending(obstacle)
+        checked_at = find_feature(HostQueries, self._earlier).checked_at(drain.node)
+        return Failed(obstacle) if now >= times_out_at(*assignment, drain.resumed_at, checked_at) else Pending(obstacle)
 
     async def _find_staying(self, pods: Sequence[NodePod]) -> tuple[list[NodePod], list[tuple[NodePod, str]]]:
         """Return those of Beehive's Pods that must stay for now, and the Pods to wait for before that is decided.

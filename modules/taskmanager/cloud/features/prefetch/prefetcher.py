@@ -9,7 +9,6 @@ result. Its check verifies the staged files again and downloads what is missing,
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from itertools import islice
 from typing import NamedTuple
 
@@ -19,6 +18,7 @@ from beehive.api.objects.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
 from beehive.messages.tasks import PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.prefetch.repetition import Due, Repetition
 from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts, prefetches
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, needs_auto_suspension
@@ -39,17 +39,12 @@ _GATES = (still_selected, eligible, one_host)
 """The gates that a node must pass to prefetch. They all precede the gate that waits for the prefetch."""
 
 
-@dataclass(slots=True)
-class _Download:
+class _Download(NamedTuple):
     """A node that was told to prefetch and has not reported a result."""
 
     uid: str
     job: str
-    epoch: int
-    """The session in which the task was sent."""
-    resend_at: float = 0.0
-    unanswered: int = 0
-    """How many times the task has been sent since the node last reported."""
+    repetition: Repetition
 
 
 class _Backoff(NamedTuple):
@@ -95,8 +90,7 @@ class Prefetcher(Feature):
             self._finish(node, OK if report.result == PREFETCH_DONE else failure)
             self._timer.batch()
         else:
-            download.resend_at = self._timer.now + RESEND_SECONDS
-            download.unanswered = 0
+            download.repetition.note_progress(self._timer.now)
         return True
 
     def _finish(self, node: str, result: Ok[None] | Failed) -> None:
@@ -158,7 +152,9 @@ class Prefetcher(Feature):
             limit = state.job.spec.prefetch.concurrency if state.job.spec.prefetch else 0
             free_slots = max(0, limit - used[groups[uid]])
             for node in islice(candidates, free_slots):
-                self._downloads[node] = _Download(uid, state.job.metadata.name, self._cache.sessions[node].epoch)
+                self._downloads[node] = _Download(
+                    uid, state.job.metadata.name, Repetition(RESEND_SECONDS, _MAX_UNANSWERED)
+                )
                 used[groups[uid]] += 1
 
     def _due(self, state: JobState) -> Iterator[NodeEntry]:
@@ -174,24 +170,16 @@ class Prefetcher(Feature):
 
     async def _send_if_due(self, node: str, download: _Download, state: JobState) -> None:
         """Send the node's prefetch task if it is new or due again. Fail the prefetch if the node keeps silent."""
-        now = self._timer.now
-        epoch = self._cache.sessions[node].epoch
-        # The node has a new session, and its agent may have restarted and forgotten the task.
-        if download.epoch != epoch:
-            download.epoch = epoch
-            download.resend_at = now
-            download.unanswered = 0
-        if download.resend_at <= now and download.unanswered >= _MAX_UNANSWERED:
+        due = download.repetition.advance(self._timer.now, self._cache.sessions[node].epoch)
+        if due is Due.GIVING_UP:
             self._finish(node, Failed(f"the node did not respond to {_MAX_UNANSWERED} requests"))
             self._timer.soon()
             return
-        if download.resend_at <= now:
-            download.resend_at = now + RESEND_SECONDS
-            download.unanswered += 1
+        if due is Due.SENDING:
             status = state.job.status
             spec = replace(task_spec(state.job.spec, status.digests, node), builds=status.builds or ())
             await self._term.dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))
-        self._timer.soon(download.resend_at)
+        self._timer.soon(download.repetition.resend_at)
 
 
 def _awaits_image(entry: NodeEntry | None) -> bool:

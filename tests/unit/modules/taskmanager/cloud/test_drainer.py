@@ -6,6 +6,7 @@ from beehive.api.objects.nodeupgradejob import Drain, Window
 from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, ListReplicas, NodePod, NodePods
 from beehive.messages.kubernetes import Rejected
+from modules.rules.agent_versions import PREVIOUS_RELEASE
 from modules.taskmanager.cloud.features.drain.rules import objection, to_evict
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import ControllerHarness, unreachable
@@ -23,7 +24,7 @@ class Draining(ControllerHarness):
     def __init__(self, environment):
         super().__init__(environment, "a")
         self.pods, self.protected, self.evicted = [pod("web"), pod("db")], set(), []
-        self.connect("a")
+        self.connect("a", agent=PREVIOUS_RELEASE)  # It is not checked before its drain.
 
     def serve(self):
         self.peers.answer(CheckDrainAccess, lambda _: None)

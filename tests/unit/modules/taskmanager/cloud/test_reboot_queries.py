@@ -10,7 +10,7 @@ from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
 from beehive.messages.kubernetes import OtherJobChanged, Rejected
 from beehive.messages.tasks import PrefetchReport, PrefetchTask
-from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
+from modules.taskmanager.cloud.features.rehearsal.queries import TIMEOUT_SECONDS
 from tests.support.fakes.jobs import AGENT, phases, success
 from tests.support.taskmanager.controller import ControllerHarness
 
@@ -120,6 +120,7 @@ async def test_next_host_waits_until_the_policy_has_judged_the_last(environment)
         assert phases(cluster.status()) == {"a": "Successful", "b": "Pending"}
         cluster.clear("1")
         await cluster.advance(5)
+        await cluster.answer("b", "Done")
         assert "b#1" in cluster.started()
 
 
