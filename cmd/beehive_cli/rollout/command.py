@@ -161,11 +161,16 @@ def plan(name: str, output: str | None, prometheus: str, rehearse: bool, where: 
     wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
     expected = rollout_plan.preview(wanted, do(where, _read), now())
     checks = check_options.run(wanted.spec, where, prometheus)
+    due = [expected.snapshot.observed.nodes[name] for _, names in expected.stages for name in names]
+    of_drains = where.do(lambda jobs: jobs.drain_warnings(expected.snapshot.template, due))
     if output not in ("json", "yaml"):
-        lines([*rollout_plan.lines(expected, everything=bool(output), screen=columns()), *check_options.lines(checks)])
+        lines(rollout_plan.lines(expected, everything=bool(output), screen=columns()))
+        lines([*wrapped(of_drains, columns()), *check_options.lines(checks)])
     result = rehearsal.run(where, rollout_plan.as_job(expected), output) if rehearse else rehearsal.NOT_RUN
     if output in ("json", "yaml"):
-        show(check_options.added_to(rollout_plan.plain(expected), checks) | result.plain, output)
+        plain = check_options.added_to(rollout_plan.plain(expected), checks)
+        plain["warnings"] += (text.removeprefix("Warning: ") for text in of_drains)
+        show(plain | result.plain, output)
     else:
         lines(["Nothing was changed."])
     return EXIT_FAILED if result.is_blocked else EXIT_OK

@@ -5,7 +5,6 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from beehive.api.objects.kinds import disrupts
 from beehive.api.objects.nodeupgradejob import (
     IN_PROGRESS,
     PENDING,
@@ -17,7 +16,6 @@ from beehive_cli.job.plan import preview as plan
 from beehive_cli.job.plan.etcd import with_verdict
 from beehive_cli.job.plan.image import check_image
 from modules.rollout.config import Prometheus
-from modules.rules.kubeadm import drain_of, drains_kubelets
 
 
 async def preview(
@@ -40,9 +38,7 @@ async def preview(
     # Drains and `waitFor` matter only for the nodes that would start, now or after a wait.
     names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
     existing = [name for name in names if name in nodes_by_name]
-    with_kubelets = drains_kubelets(job.spec, nodes_by_name)
-    disrupted = (name for name in existing if disrupts(job.spec, nodes_by_name[name]))
-    drained = {name for name in disrupted if drain_of(job.spec, nodes_by_name[name], with_kubelets=with_kubelets)}
+    of_drains = await jobs.drain_warnings(job.spec, (nodes_by_name[name] for name in existing))
     waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name, readable)
-    remarks = (*expected.remarks, *await jobs.budget_warnings(drained), *waits)
+    remarks = (*expected.remarks, *of_drains, *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))
