@@ -313,7 +313,7 @@ class Reconciler:
         name = job.metadata.name
         result = await self._endpoint.ask(CreateJob(job=job, owner=meta.name, owner_uid=meta.uid), _TIMEOUT)
         if isinstance(result, Patched):
-            note = f"created job {name}; its size is {len(job.spec.node_names or ()):,}"
+            note = f"created job {name}; its size is {len(job.spec.rehearsed().node_names or ()):,}"
             await self._endpoint.send(event(rollout, "JobCreated", note))
         elif isinstance(result, Conflict):
             self.fresh = True

@@ -25,6 +25,8 @@ class RolloutReason(StrEnum):
     NODES_RECOVERING = "NodesRecovering"
     RETRYING = "Retrying"
     WAITING_FOR_SERVERS = "WaitingForServers"
+    REHEARSING = "Rehearsing"
+    OBSTACLES_FOUND = "ObstaclesFound"
     VERSION_SKEW = "VersionSkew"
     STAGE_PASSED = "StagePassed"
     """The stage has nothing left to wait for. No status has this reason, because the next stage follows at once."""

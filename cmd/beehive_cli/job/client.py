@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -107,11 +107,13 @@ class Jobs:
 
         return await stored_verdict(self._client, config, now)
 
-    async def drain_warnings(self, spec: NodeUpgradeJobSpec, nodes: Iterable[Node]) -> list[str]:
+    async def drain_warnings(
+        self, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+    ) -> list[str]:
         """Name the Pods and the PodDisruptionBudgets that would make the drain of these nodes fail."""
         from beehive_cli.job.plan.drain import drain_warnings  # noqa: PLC0415 - as above
 
-        return await drain_warnings(self._client, spec, nodes)
+        return await drain_warnings(self._client, spec, names, nodes)
 
     async def try_wait_for(
         self,

@@ -161,8 +161,10 @@ def plan(name: str, output: str | None, prometheus: str, rehearse: bool, where: 
     wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
     expected = rollout_plan.preview(wanted, do(where, _read), now())
     checks = check_options.run(wanted.spec, where, prometheus)
-    due = [expected.snapshot.observed.nodes[name] for _, names in expected.stages for name in names]
-    of_drains = where.do(lambda jobs: jobs.drain_warnings(expected.snapshot.template, due))
+    due = [name for _, names in expected.stages for name in names]
+    of_drains = where.do(
+        lambda jobs: jobs.drain_warnings(expected.snapshot.template, due, expected.snapshot.observed.nodes)
+    )
     if output not in ("json", "yaml"):
         lines(rollout_plan.lines(expected, everything=bool(output), screen=columns()))
         lines([*wrapped(of_drains, columns()), *check_options.lines(checks)])

@@ -99,6 +99,10 @@ def prefetch_job_name(rollout: NodeRollout, revision: int, number: int) -> str:
     return f"{rollout.metadata.name}-r{revision}-prefetch-{number}-{_suffix(rollout)}"
 
 
+def rehearsal_job_name(rollout: NodeRollout) -> str:
+    return f"{rollout.metadata.name}-rehearsal-{_suffix(rollout)}"
+
+
 def _suffix(rollout: NodeRollout) -> str:
     return hashlib.sha256(rollout.metadata.uid.encode()).hexdigest()[:5]
 

@@ -13,7 +13,7 @@ from beehive.api.validation.rollout_rules import stored_problems, unlimited_stag
 from beehive.api.values.tolerance import weigh
 from beehive.environment import parse_time, rfc3339
 from beehive.text import listed, one_line
-from modules.rollout.plan import catch_up, retries, rollback, stage, summary
+from modules.rollout.plan import catch_up, rehearsal, retries, rollback, stage, summary
 from modules.rollout.plan.follow import releases, repairs
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step, earliest, waiting_step
@@ -86,7 +86,7 @@ def _decide_revision(snapshot: Snapshot) -> Decision:
         status=summary.summarise(snapshot, status, step),
         changes=tuple(_change_jobs(snapshot, step)),
         create=step.create or prefetch_job,
-        prune=(*unneeded, *find_prunable(snapshot)),
+        prune=(*unneeded, *rehearsal.list_outdated(snapshot), *find_prunable(snapshot)),
         queries=step.queries or tuple(earlier_series.list_wanted(snapshot)),
         health_requests=step.health_requests,
         soak_end=step.soak_end,
@@ -137,6 +137,7 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
     if failure := _check_passed_stages(snapshot, rows, shares, passed):
         return Step(reason=failure.reason, failure=failure)
     pause = stage.wait_for_source(snapshot) or decisions.find_hold(snapshot) or passed.find_pause()
+    pause = pause or rehearsal.find_hold(snapshot)
     for index, share in enumerate(shares):
         row = rows[index]
         if row.phase == api.PASSED:

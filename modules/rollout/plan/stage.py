@@ -100,6 +100,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share, pause: Step | No
         pause = pause or (wait_for_jobs(open_jobs) if open_jobs else _wait_for_repairs(snapshot))
     if pause:
         step = replace(step, doubted=pause.doubted, needs_person=pause.needs_person)
+        step = replace(step, create=pause.create, wake_at=earliest(step.wake_at, pause.wake_at))
         return replace(step, reason=pause.reason, waits=pause.waits, row=row)
     if step.reason == RolloutReason.STAGE_PASSED:
         row = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))

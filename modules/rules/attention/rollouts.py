@@ -206,6 +206,13 @@ def _is_behind(node: Node, rollout: NodeRollout, now: float) -> bool:
     return has_had_time and hold_of(node) is None and not has_version(node, rollout)
 
 
+def _judge_rehearsal(rollout: NodeRollout, since: float) -> Problem | None:
+    """A rehearsal ends by its hosts' own timeouts. While it is repeated, the obstacles of the last one stand."""
+    if rollout.status.reason == RolloutReason.REHEARSING:
+        return find_reported(rollout, Topic.STANDSTILL, _advanced_at(rollout))
+    return problem_of_waits(rollout, Topic.STANDSTILL, since)
+
+
 def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Problem | None:
     """Return the problem of a revision that has work left, or None if its wait is explained."""
     status = rollout.status
@@ -216,6 +223,8 @@ def _find_standstill(rollout: NodeRollout, objects: Objects, now: float) -> Prob
         advanced_at = min(advanced_at, since)
     if now < since + PATIENCE:
         return None
+    if status.reason in (RolloutReason.REHEARSING, RolloutReason.OBSTACLES_FOUND):
+        return _judge_rehearsal(rollout, since)
     if open_jobs := jobs.open_jobs_of(rollout, objects):
         return jobs.find_standstill(rollout, open_jobs, since, objects, now)
     if status.reason == RolloutReason.WAITING_FOR_SERVERS and _are_servers_on_their_way(rollout, objects, now):

@@ -9,6 +9,7 @@ from tests.support.samples.noderollouts import CANARY, REST
 SOAK = 3600
 STOPPED, HEALTHY = {"state": "Down", "reason": "is stopped"}, {"state": "Healthy"}
 REGISTRY_DOWN = {"code": "CheckFailed", "reason": f"{TEMPORARY}the registry does not answer", "temporary": True}
+KUBEADM_OLD, KUBEADM_NEW = "v1.33.4", "v1.33.5"
 K3S_OLD, K3S_PATCH, K3S_NEW, K3S_NEXT = "v1.30.4+k3s1", "v1.30.5+k3s1", "v1.31.1+k3s1", "v1.32.0+k3s1"
 
 
@@ -48,6 +49,23 @@ def add_k3s_node(sim, name, role, version=K3S_OLD):
     sim.add_node(name, version, role=role, **({CONTROL_PLANE_LABEL: "true"} if role == "server" else {}))
     sim.hosts[name].has_kubernetes = True
     sim.publish(name)
+
+
+def kubeadm_rollout(obstacles=None, offline=None, slow=(), **template):
+    """Roll a patch out to a control plane and two workers, and run until something waits."""
+    sim = RolloutSimulation()
+    for name in ("server", "worker-1", "worker-2"):
+        sim.add_node(name, KUBEADM_OLD, **({CONTROL_PLANE_LABEL: ""} if name == "server" else {}))
+        sim.hosts[name].has_kubernetes = True
+        sim.hosts[name].kubeadm = {"runs_kubeadm": True, "control_plane": name == "server"}
+        sim.publish(name)
+    sim.obstacles = obstacles or {}
+    sim.slow.update(slow)
+    if offline:
+        sim.leave(offline, shuts_down=True)
+    sim.apply(template={"version": KUBEADM_NEW, "allowQuorumLoss": True, **template}, plain=True)
+    sim.run()
+    return sim
 
 
 def k3s_cluster():

@@ -77,6 +77,8 @@ class Host:
     steady_since: int = 1
     has_kubernetes: bool = False
     """Whether its default target carries the Kubernetes version, as K3s does."""
+    kubeadm: dict = field(default_factory=dict)
+    """Further fields of that target, if it runs kubeadm."""
     past: dict = field(default_factory=dict)
     usual_absence: int = 0
 
@@ -126,5 +128,5 @@ class Host:
                 is_new=not self.past,
             )
         if self.has_kubernetes and name == "edgecore":
-            more["kubernetes"] = True
+            more |= {"kubernetes": True, **self.kubeadm}
         return TargetInfo(name=name, version=program.version, shown_by_node=name == "edgecore", **more)

@@ -23,6 +23,7 @@ from beehive.api.objects import noderollout as api
 from beehive.api.objects.meta import ObjectMeta
 from beehive.api.objects.noderollout import NodeRollout, RolloutStatus
 from beehive.api.objects.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.objects.rehearsal import Finding
 from beehive.api.values.version import is_newer, same
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
@@ -36,6 +37,7 @@ from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
 from modules.taskmanager.cloud.features.images.rules import DigestFacts, registry_to_query
 from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts
+from modules.taskmanager.cloud.features.rehearsal.rules import RehearsalFacts
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from modules.taskmanager.cloud.rules.commands import start_task
 from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
@@ -82,6 +84,8 @@ class RolloutSimulation:
     """Whether each decision is compared with one made without indexes. `make test-all` always does that."""
 
     def __init__(self, count: int = 0) -> None:
+        self.obstacles: dict[str, str] = {}
+        """By host, what it finds in a rehearsal."""
         self._now = START
         self.leads_since = 0.0
         self._gone: set[str] = set()
@@ -410,7 +414,7 @@ class RolloutSimulation:
     def _create(self, rollout: NodeRollout, job: NodeUpgradeJob) -> None:
         if job.metadata.name in self.jobs:
             return
-        if api.PREFETCH_LABEL not in job.metadata.labels:
+        if api.PREFETCH_LABEL not in job.metadata.labels and not job.spec.rehearse:
             self._check_creation(rollout, job)
         uid = f"job-{len(self.created):05}"
         meta = replace(job.metadata, uid=uid, generation=1, creation_timestamp=rfc3339(self.now))
@@ -455,7 +459,11 @@ class RolloutSimulation:
         """Return the planner's input, in which every lookup and prefetch has succeeded."""
         digests = {uid: Ok({"amd64": self.digest}) for uid, job in jobs.items() if registry_to_query(job)}
         prefetches = {uid: dict.fromkeys(self.online, OK) for uid, job in jobs.items() if job.spec.prefetch}
-        return PendingUpdates(reports=self._reports, facts=[DigestFacts(digests), PrefetchFacts(prefetches)])
+        found = {name: [Finding(verdict="Obstacle", message=text)] for name, text in self.obstacles.items()}
+        by_host = {name: found.get(name, []) for name in self.online - self.slow}
+        answers = {uid: by_host for uid, job in jobs.items() if job.spec.rehearse}
+        facts = [DigestFacts(digests), PrefetchFacts(prefetches), RehearsalFacts(answers)]
+        return PendingUpdates(reports=self._reports, facts=facts)
 
     def _patch_nodes(self) -> None:
         """Cordon and uncordon the Nodes, with the task manager's own patches."""

@@ -38,7 +38,7 @@ async def preview(
     # Drains and `waitFor` matter only for the nodes that would start, now or after a wait.
     names = [name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes]
     existing = [name for name in names if name in nodes_by_name]
-    of_drains = await jobs.drain_warnings(job.spec, (nodes_by_name[name] for name in existing))
+    of_drains = await jobs.drain_warnings(job.spec, existing, nodes_by_name)
     waits = await jobs.try_wait_for(prometheus, job.spec, existing, nodes_by_name, readable)
     remarks = (*expected.remarks, *of_drains, *waits)
     return replace(expected, remarks=remarks, image=await check_image(job.spec))

@@ -1,7 +1,9 @@
 """Find the Pods and the PodDisruptionBudgets that would make a drain fail, for the plans of jobs and rollouts."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
 
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kinds import disrupts
@@ -12,16 +14,20 @@ from beehive_cli.cluster.resource import Kind, list_items
 from beehive_cli.job.errors import error_for
 from modules.clients.kube.client import Client
 from modules.clients.kube.pods import BUDGETS, Budget, Pod, summary
-from modules.rules.kubeadm import drain_of
+from modules.rules.kubeadm import drain_of, drains_kubelets
 from modules.taskmanager.cloud.features.drain.rules import leaves, objection
 
 _BUDGETS = Kind("PodDisruptionBudget", BUDGETS, "", error_for)
 _PODS = Kind("Pod", "/api/v1/pods?fieldSelector=status.phase%3DRunning", "", error_for)
 
 
-async def drain_warnings(client: Client, spec: NodeUpgradeJobSpec, nodes: Iterable[Node]) -> list[str]:
-    """Name what would stop the drain of those of the nodes that the job drains."""
-    drains = {node.metadata.name: drain for node in nodes if disrupts(spec, node) and (drain := drain_of(spec, node))}
+async def drain_warnings(
+    client: Client, spec: NodeUpgradeJobSpec, names: Sequence[str], nodes: Mapping[str, Node]
+) -> list[str]:
+    """Name what would stop the drain of those of the named nodes that the job drains."""
+    with_kubelets = drains_kubelets(replace(spec, node_names=tuple(names)), nodes)
+    disrupted = (name for name in names if disrupts(spec, nodes[name]))
+    drains = {name: drain for name in disrupted if (drain := drain_of(spec, nodes[name], with_kubelets=with_kubelets))}
     if not drains:
         return []
     try:

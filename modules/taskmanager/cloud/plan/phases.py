@@ -102,7 +102,7 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     )
     if errors:
         return _invalid(job, begun, errors, context.now)
-    begun = _replace(begun, drains_kubelets=drains_kubelets(job.spec, context.nodes) or None)
+    begun = _replace(begun, drains_kubelets=drains_kubelets(job.spec.rehearsed(), context.nodes) or None)
     entries = first_entries(names, job, context)
     status = counted(begun, all_fitted(entries, (), job))
     status = _replace(status, conditions=accepted(job, status, (), context.now))

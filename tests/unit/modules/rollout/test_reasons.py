@@ -221,6 +221,18 @@ def power_cut_during_the_verification():
     sim.come_back("a")
 
 
+def slow_rehearsal():
+    sim = cases.kubeadm_rollout(slow=["worker-1"])
+    yield sim, ""
+    sim.slow.clear()
+
+
+def obstacle_in_the_rehearsal():
+    sim = cases.kubeadm_rollout(obstacles={"worker-1": "the disk is full"})
+    yield sim, "worker-1"
+    sim.obstacles.clear()
+
+
 def servers_first():
     sim = cases.k3s_cluster()
     cases.roll_out_k3s(sim, "agent", cases.K3S_NEW)
@@ -354,6 +366,8 @@ REASONS = {
     RolloutReason.RELEASE_WITHDRAWN: withdrawn_release,
     RolloutReason.RETRYING: _refusal(**REGISTRY_DOWN),
     RolloutReason.WAITING_FOR_SERVERS: servers_first,
+    RolloutReason.REHEARSING: slow_rehearsal,
+    RolloutReason.OBSTACLES_FOUND: obstacle_in_the_rehearsal,
     RolloutReason.VERSION_SKEW: servers_upgraded_by_hand,
     RolloutReason.ROLLBACK_INCOMPLETE: undo_with_an_offline_node,
     api.CONFLICT: conflict,
@@ -421,6 +435,7 @@ CODES = {
     ReasonCode.ROLLBACK_FAILED: EVIDENCE,
     ReasonCode.INTERRUPTED: EVIDENCE,
     ReasonCode.CONTROL_PLANE_HALTED: EVIDENCE,
+    ReasonCode.UNHEALTHY: NoWait("Only a job without an owner has it."),
     ReasonCode.REBOOT_FAILED: EVIDENCE,
     ReasonCode.RENEWAL_FAILED: OTHER_KIND,
     ReasonCode.NOT_RENEWED: OTHER_KIND,

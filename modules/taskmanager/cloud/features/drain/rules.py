@@ -1,6 +1,5 @@
 """Decide when a drain may begin, when it fails, and which Pods it evicts, like `kubectl drain --ignore-daemonsets`."""
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from beehive.api.nodes.node import Node
@@ -12,7 +11,6 @@ from modules.rules.selection import selected
 from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.result import OK, Failed, Result
 
-_STRICT_BUDGET = "has a PodDisruptionBudget that allows no eviction; add a replica, or relax the budget"
 _GRACE_SECONDS = 60
 """The time that a drain still gets after a leader change or an outage of the API server."""
 _BY_DEFAULT = ", or set skipDrain; a node is drained when its minor version of Kubernetes changes"
@@ -83,16 +81,6 @@ def objection(pod: NodePod, drain: Drain) -> str | None:
     if not pod.controller and not drain.force:
         return "has no controller, and drain.force is false"
     return None
-
-
-def list_objections(pods: Iterable[NodePod], drain: Drain) -> dict[str, list[str]]:
-    """Return by reason the Pods for which a drain would wait until it fails."""
-    by_reason = defaultdict(list)
-    for pod in filter(leaves, pods):
-        is_protected = pod.has_strict_budget and not (pod.is_finished or pod.is_terminating)
-        for why in filter(None, (objection(pod, drain), _STRICT_BUDGET if is_protected else None)):
-            by_reason[f"a Pod {why}"].append(f"{pod.namespace}/{pod.name}")
-    return by_reason
 
 
 def describe(obstacles: Sequence[tuple[NodePod, str]]) -> str:

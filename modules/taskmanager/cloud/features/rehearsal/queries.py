@@ -69,8 +69,8 @@ class HostQueries(PreparationStep):
 
     def _is_checked_first(self, job: NodeUpgradeJob, node: str, owner: Owner) -> bool:
         """Return whether the node is to be drained. One that an earlier leader has cordoned is past its check."""
-        is_drained = owner.disruptive and not job.spec.is_rollback and drain_of(job.spec, self._cache.nodes.get(node))
-        if not is_drained or self._cache.cordon_for(node, owner.uid):
+        drain = drain_of(job.spec, self._cache.nodes.get(node), with_kubelets=job.status.drains_kubelets)
+        if drain is None or job.spec.is_rollback or not owner.disruptive or self._cache.cordon_for(node, owner.uid):
             return False
         fleet = self._cache.fleet()
         return node in self._queries or fleet.rehearses(node) or fleet.awaits_version(node)

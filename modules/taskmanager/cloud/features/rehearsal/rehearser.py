@@ -69,8 +69,8 @@ class Rehearser(Feature):
     def _find_of_pods(self, job: NodeUpgradeJob, name: str) -> list[Finding] | None:
         """Return what speaks against the node's drain, or None while that is being looked up."""
         node = self._cache.nodes.get(name)
-        drain = drain_of(job.spec, node) if disrupts(job.spec, node) else None
-        if drain is None:
+        drain = drain_of(job.spec, node, with_kubelets=job.status.drains_kubelets)
+        if drain is None or not disrupts(job.spec, node):
             return []
         result = self._pods.get((job.metadata.uid, name), partial(self._list_pods, name, drain))
         return result.value if isinstance(result, Ok) else None

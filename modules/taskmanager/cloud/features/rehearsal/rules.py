@@ -1,18 +1,29 @@
 """What the hosts and their Pods show in a rehearsal, in the form of findings."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
 from beehive.api.objects.nodeupgradejob import CHECK, ActionResult, Drain, NodeEntry
 from beehive.api.objects.reasons import ReasonCode
-from beehive.api.objects.rehearsal import MAX_DETAILS, MAX_MESSAGE_LENGTH, NOT_CHECKED, OBSTACLE, VERDICTS, Finding
+from beehive.api.objects.rehearsal import (
+    MAX_DETAILS,
+    MAX_MESSAGE_LENGTH,
+    NOT_CHECKED,
+    OBSTACLE,
+    VERDICTS,
+    WARNING,
+    Finding,
+)
 from beehive.environment import rfc3339
 from beehive.messages.drain import NodePod
 from beehive.messages.tasks import PrefetchReport, TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.drain.rules import list_objections
+from modules.taskmanager.cloud.features.drain.rules import leaves, objection
 
+_STRICT_BUDGET = "a Pod has a PodDisruptionBudget that allows no eviction"
+_PLAIN_CONTROLLERS = ("", "ReplicaSet", "StatefulSet", "ReplicationController", "Job")
 _MAX_OF_HOST = 16
 _MAX_DETAIL_LENGTH = 200
 
@@ -40,9 +51,22 @@ def findings_of(report: PrefetchReport) -> list[Finding]:
 
 def findings_of_pods(pods: Iterable[NodePod], drain: Drain) -> list[Finding]:
     """Return one finding for each way in which Pods would stop the drain. Their names differ on each node."""
-    return [
-        found(OBSTACLE, f"its drain would fail: {why}", names) for why, names in list_objections(pods, drain).items()
-    ]
+    names = defaultdict(list)
+    for pod in filter(leaves, pods):
+        for finding in _list_objections(pod, drain):
+            names[finding].append(f"{pod.namespace}/{pod.name}")
+    return [found(verdict, message, of_pods) for (verdict, message), of_pods in names.items()]
+
+
+def _list_objections(pod: NodePod, drain: Drain) -> Iterator[tuple[str, str]]:
+    if why := objection(pod, drain):
+        yield OBSTACLE, f"its drain would fail: a Pod {why}"
+    if not pod.has_strict_budget or pod.is_finished or pod.is_terminating:
+        return
+    if pod.controller in _PLAIN_CONTROLLERS:
+        yield OBSTACLE, f"its drain would fail: {_STRICT_BUDGET}; add a replica, or relax the budget"
+    else:  # A database's operator moves its primary away from a cordoned node.
+        yield WARNING, f"its drain needs an operator to move a Pod: {_STRICT_BUDGET}"
 
 
 def refusal_of(report: PrefetchReport, entry: NodeEntry, now: float) -> TaskReport | None:
