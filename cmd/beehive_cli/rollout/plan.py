@@ -109,10 +109,9 @@ def plain(expected: Preview) -> dict[str, Any]:
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview. `everything` names all nodes."""
     snapshot = expected.snapshot
-    template = expected.snapshot.template
     rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
     for share, names in expected.stages:
-        tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
+        tolerated = count_tolerated(snapshot, share, names)
         which = ", ".join(names) if everything else some(names)
         rows.append([share.stage.name, f"{len(names):,}", f"{tolerated:,}", gates(share.stage), which or "-"])
     body = (
@@ -126,6 +125,12 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
         *body,
         *wrapped((f"Warning: {warning}" for warning in warnings(expected)), screen),
     ]
+
+
+def count_tolerated(snapshot: Snapshot, share: Share, names: Sequence[str]) -> int:
+    """Return how many nodes of a stage may fail, if it has yet to put these into a job."""
+    base = snapshot.tolerance_base(share.stage.name, len((*names, *share.members, *share.queued)))
+    return tolerance(snapshot.template.failure_tolerate).max_failures(base)
 
 
 def headlines(expected: Preview) -> list[str]:

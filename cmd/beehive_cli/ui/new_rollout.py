@@ -5,7 +5,6 @@ from typing import Any
 
 from msgspec import Struct
 
-from beehive.api.values.tolerance import tolerance
 from beehive.errors import RejectedError
 from beehive_cli.display.formatting import serialized
 from beehive_cli.job import build as job_build
@@ -63,7 +62,6 @@ def preview(form: Form, snapshot: Snapshot, now: float) -> plan.Preview:
 def plan_of(form: Form, snapshot: Snapshot, now: float) -> dict[str, object]:
     """Return the plan and the manifest as the page shows them."""
     expected = preview(form, snapshot, now)
-    tolerated = tolerance(expected.snapshot.template.failure_tolerate).max_failures
     return {
         "summary": plan.headlines(expected),
         "stages": [
@@ -71,7 +69,7 @@ def plan_of(form: Form, snapshot: Snapshot, now: float) -> dict[str, object]:
                 "name": share.stage.name,
                 "count": len(names),
                 "nodes": names[:_MAX_NAMES],
-                "mayFail": tolerated(len(names)),
+                "mayFail": plan.count_tolerated(expected.snapshot, share, names),
                 "then": plan.gates(share.stage),
             }
             for share, names in expected.stages

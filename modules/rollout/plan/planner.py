@@ -232,10 +232,10 @@ def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
 
     It has if the stage would also have failed without the nodes that failed before the release ran on them.
     """
-    failed = snapshot.index.by_stage[row.name][FAILED]
+    failed = [*snapshot.index.by_stage[row.name][FAILED], *snapshot.find_former_canaries(row.name)]
     host_faults = sum(snapshot.find_reason_code(name) in retries.HOST_FAULTS for name in failed)
     blamed = len(failed) - host_faults + row.unhealthy
-    usage = weigh(snapshot.template.failure_tolerate, blamed, row.total)
+    usage = weigh(snapshot.template.failure_tolerate, blamed, snapshot.tolerance_base(row.name, row.total))
     has_no_healthy_node = 0 < row.upgraded <= row.unhealthy
     return not host_faults or has_no_healthy_node or not usage.is_within
 

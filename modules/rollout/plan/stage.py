@@ -203,8 +203,12 @@ def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, wa
 def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> Failure | None:
     """Return the failure that the stage's jobs amount to. Nodes that were changed by hand use the same tolerance."""
     failed = share.find(FAILED) if row.failed else []
-    usage = weigh_hosts(snapshot, failed, row.total)
-    failure = find_failure(snapshot, row.name, failed, usage, row.total)
+    total = snapshot.tolerance_base(row.name, row.total)
+    usage = weigh_hosts(snapshot, failed, total)
+    failure = find_failure(snapshot, row.name, failed, usage, total)
+    if not failure and (former := snapshot.find_former_canaries(row.name)):
+        total = len(snapshot.selected)
+        failure = find_failure(snapshot, row.name, former, weigh_hosts(snapshot, former, total), total)
     return failure or (None if usage.plus(row.rolled_back).is_within else fail_by_hand(snapshot, share))
 
 
@@ -260,7 +264,8 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
     if silent := share.find(SILENT):
         return replace(wait_for_absent(snapshot, silent), doubted=silent)
     failure = fail_by_hand(snapshot, share)
-    if failed := share.find(FAILED):
+    unreplaced = [] if share.counts.total() else snapshot.find_former_canaries(row.name)
+    if failed := share.find(FAILED) or unreplaced:
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
         failure = Failure(stage=row.name, reason=RolloutReason.TOO_MANY_FAILURES, message=message)
     if failure:

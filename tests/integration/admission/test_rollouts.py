@@ -8,8 +8,9 @@ from beehive.api.crd.noderebootpolicy_crd import policy_crd
 from beehive.api.crd.noderollout_crd import rollout_crd
 from beehive.api.objects import noderebootpolicy
 from beehive.api.objects.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
+from beehive.api.objects.rollout_stages import stages_of
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
-from tests.support.samples.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
+from tests.support.samples.noderollouts import CANARY, INVALID, REST, ROLLOUTS, decoded, manifest, plain_manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import OLD_KUBE_APISERVER
 from tests.support.servers.rollout_crd import install
@@ -166,3 +167,15 @@ async def test_webhook_refuses_an_invalid_reboot_policy_but_lets_a_stored_one_be
 
         for patch in ({"spec": {"suspend": True}}, {"metadata": {"annotations": {noderebootpolicy.RESUME: "1"}}}):
             assert (await call(server, "PATCH", f"{policies}/stored", patch, kind=MERGE)).status == 200
+
+
+def test_soak_is_stored_exactly_as_it_was_written(own_apiserver):
+    server = own_apiserver
+    installed(server)
+    install(server)
+    stages = [{"name": "a", "size": 1, "soakSeconds": 0}, {"name": "b", "size": 1}, REST]
+    for item, soaks in ((plain_manifest("with", stages=stages), [0, 3600, 0]), (plain_manifest("without"), [3600, 0])):
+        server.apply(item)
+        stored = decoded(server.get(f"{ROLLOUTS}/{item['metadata']['name']}"))
+        assert stored.spec.stages == decoded(item).spec.stages
+        assert [stage.soak for stage in stages_of(stored)] == soaks

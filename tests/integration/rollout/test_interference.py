@@ -219,7 +219,7 @@ def test_waiting_stage_follows_its_size_and_a_revert_returns_its_node(site):
     wait_until(
         lambda: [job for job in site.jobs().values() if job.get("status", {}).get("pending") == 3], "a job", TIMEOUT
     )
-    site.edit(stages=[{**stage, "size": 1}, REST], template={"windows": None})
+    site.edit(stages=[{"soakSeconds": 0, **stage, "size": 1}, REST], template={"windows": None})
     site.wait(phase="AwaitingApproval")
     assert sorted(site.running()) == [OLD, OLD, NEW]
 

@@ -37,6 +37,7 @@ from modules.rollout.plan.nodes.state_index import Classified, Pool, StateIndex
 from modules.rollout.plan.revision import as_revision, is_part_of, list_failed_predecessors, was_changed_by_hand
 from modules.rules import agent_versions, skew
 from modules.rules.selection import matches
+from modules.rules.skew import Turn
 from modules.rules.soak.presence import Presence
 
 UPDATED = "Updated"
@@ -135,6 +136,7 @@ class Snapshot:
         self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
         self._is_newer = cache(lambda version: is_newer(version, status.version))
         self.stages = stages_of(rollout, status)
+        self._has_default_stages = not rollout.spec.stages and len(self.stages) > 1
         self.longest_soak = max(stage.soak for stage in self.stages)
         self.is_promoted = any(rollout_revisions.is_promoted(rollout, status, stage.name) for stage in self.stages)
         budget = self.template.disruption_budget
@@ -160,6 +162,7 @@ class Snapshot:
             self.control_plane,
             self.template,
             self.stages,
+            self._has_default_stages,
             self._revision,
             status.attempt,
             status.failure is not None and status.failure.returns_nodes,
@@ -212,6 +215,15 @@ class Snapshot:
             if fits:
                 fitting.append(stage.name)
         return tuple(fitting)
+
+    def tolerance_base(self, stage: str, total: int) -> int:
+        """Return of how many nodes a stage's tolerance is a share. The default canary takes nothing from the rest's."""
+        return total + 1 if self._has_default_stages and stage == self.stages[-1].name else total
+
+    def find_former_canaries(self, stage: str) -> list[str]:
+        """Return the nodes that have failed as the default canary before the release ran, and count for the rest."""
+        is_canary = self._has_default_stages and stage == self.stages[0].name
+        return sorted(self.index.by_stage[self.stages[-1].name][FAILED]) if is_canary else []
 
     def find_open_jobs(self, stage: str) -> list[OwnedJob]:
         return [owned for owned in self.jobs if owned.stage == stage and owned.is_open]
@@ -426,6 +438,8 @@ class Snapshot:
         if record is not None and stage is not None:
             state = self._classify_recorded(seen, record)
             if state is not None:
+                if state == FAILED and self._is_unfit_canary(seen, record):
+                    return state, self.stages[-1].name
                 # After too many retries the node leaves its stage, so that another can take its place.
                 has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
                 return state, None if has_lost_place else stage
@@ -434,6 +448,12 @@ class Snapshot:
         if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
             return SUPERSEDED if self._is_newer(seen.version) else CHANGED, stage
         return self._classify_unstarted(name, seen)
+
+    def _is_unfit_canary(self, seen: ObservedNode, record: Installation) -> bool:
+        """Return whether the node has failed as the default canary, but unchanged. A server must still go first."""
+        is_canary = self._has_default_stages and record.stage == self.stages[0].name
+        is_unchanged = record.reason_code in (*retries.HOST_FAULTS, ReasonCode.CHECK_FAILED)
+        return is_canary and is_unchanged and seen.turn is Turn.LATER
 
     def _classify_recorded(self, seen: ObservedNode, record: Installation) -> str | None:
         """Return the state of a node that has a record from this revision, or None if that does not decide it."""

@@ -152,9 +152,8 @@ def of_stage(
             if verdict := judge_present_state(snapshot, name, row) or judge_readiness(snapshot, name):
                 verdicts[name] = verdict
     upgraded = row.total if soaking is None else len(soaking)
-    return Evidence(
-        snapshot, {**verdicts, **(soaking or {})}, share.find(FAILED, CHANGED, RETURNED), row.total, upgraded
-    )
+    base = snapshot.tolerance_base(row.name, row.total)
+    return Evidence(snapshot, {**verdicts, **(soaking or {})}, share.find(FAILED, CHANGED, RETURNED), base, upgraded)
 
 
 def of_passed_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequence[Share]) -> Evidence:

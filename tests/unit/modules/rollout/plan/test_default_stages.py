@@ -143,3 +143,55 @@ def test_plan_shows_the_defaults():
         ("canary", 1, HOUR),
         ("rest", 4, 0),
     ]
+
+
+def with_faults_at_first(count, fault, size=20, **spec):
+    """Start a rollout on whose first `count` hosts this fault shows."""
+    sim = RolloutSimulation(size)
+
+    def break_host(_job, name):
+        if len(sim.refusals) < count:
+            sim.refusals[name] = fault
+
+    sim.on_start = break_host
+    sim.apply(plain=True, **spec)
+    sim.run()
+    return sim
+
+
+@pytest.mark.parametrize("code", ["BackUpFailed", "CheckFailed"])
+def test_canary_that_fails_before_the_release_runs_is_replaced_within_the_tolerance(code):
+    sim = with_faults_at_first(2, {"code": code})
+    assert (sim.status.reason, sim.status.failed, sim.versions()) == ("Soaking", 2, {NEW: 1, OLD: 19})
+    sim.run(HOUR + 60)
+    assert (sim.status.phase, sim.status.failed, sim.versions()) == ("Completed", 2, {NEW: 18, OLD: 2})
+
+
+@pytest.mark.parametrize(("size", "tolerance", "tried"), [(20, "10%", 3), (20, "0", 1), (3, "100%", 3)])
+def test_canaries_are_not_replaced_for_ever(size, tolerance, tried):
+    spec = {"template": {"failureTolerate": tolerance}, "onFailure": "RollBack"}
+    sim = with_faults_at_first(size, {"code": "BackUpFailed"}, size, **spec)
+    assert (sim.status.phase, sim.status.failure.stage, len(sim.started)) == ("Failed", "canary", tried)
+    sim.on_start = lambda _job, _name: None
+    sim.refusals.clear()
+    sim.annotate(actions.retry(sim.rollout))
+    sim.run()
+    assert (sim.status.reason, sim.versions()[NEW]) == ("Soaking", 1)
+
+
+def test_canary_on_which_the_release_has_failed_is_not_replaced():
+    sim = RolloutSimulation(20)
+    sim.failing.update(sim.nodes)
+    sim.apply(plain=True)
+    sim.run()
+    assert (sim.status.phase, len(sim.started)) == ("Failed", 1)
+
+
+@pytest.mark.parametrize(("failing", "phase"), [(1, "Completed"), (2, "Failed")])
+def test_tolerance_of_the_rest_is_a_share_of_all_hosts(failing, phase):
+    sim = RolloutSimulation(10)
+    sim.apply(plain=True)
+    sim.run()
+    sim.failing.update([name for name in sim.nodes if name != sim.started[0].node][:failing])
+    sim.run(HOUR + 60)
+    assert sim.status.phase == phase
