@@ -1,7 +1,6 @@
 """Completes and checks a proposed target, asks the administrator, and saves it. Only the YAML goes to stdout."""
 
 import argparse
-import contextlib
 import os
 import sys
 from collections.abc import Sequence
@@ -15,7 +14,7 @@ from msgspec.structs import replace
 from beehive.api.values.target_names import name_advice, valid_name
 from beehive.api.values.version import same
 from beehive.config import drop_in_directory
-from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
+from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError
 from modules.clients.images import host_architecture
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, target_problems
@@ -23,7 +22,6 @@ from modules.upgrader.earlier.targets import config_files_note
 from modules.upgrader.host.application import libraries, recipes
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.health import preflight
-from modules.upgrader.host.health.probes import spec_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.pathset.model import Scope
@@ -146,16 +144,14 @@ def _with_packages(host: Host, entry: NamedTarget, report: Report) -> NamedTarge
 
 
 def _completed(host: Host, service: RunningService, entry: NamedTarget, report: Report) -> NamedTarget:
-    """Return the target with its `alsoRestart`, its `versionArgs` and the first port probe that passes."""
+    """Return the target with its `alsoRestart`, its `versionArgs` and probes that pass."""
     entry = replace(
         entry,
         also_restart=tuple(sharing_services(host)) or None,
         version_args=_version_arguments(host, entry, report),
     )
-    for probe in proposal.possible_probes(service):
-        with contextlib.suppress(UnavailableError):
-            host.prober(host.status())(spec_of(probe))
-            return replace(entry, probes=(probe,))
+    if probes := proposal.find_probes(service, host.prober(host.status())):
+        return replace(entry, probes=probes)
     report.statements.append("No port was found to probe, so a release counts as good if it stays up.")
     return entry
 
@@ -272,16 +268,16 @@ def _check(host: Host) -> str:
 
 
 def _as_yaml(name: str, entry: NamedTarget) -> str:
-    """Return the target as a settings file: the keys of `_ORDER` first, and `allow` and the probe last."""
+    """Return the target as a settings file: the keys of `_ORDER` first, and `allow` and the probes last."""
     fields = msgspec.json.decode(msgspec.json.encode(replace(entry, probes=None, allow=None)))
     fields = {key: fields[key] for key in _ORDER if key in fields} | fields
     if entry.allow:
         fields["allow"] = list(entry.allow)
     document = {"upgrader": {"targets": {name: fields}}}
     text: str = yaml.safe_dump(document, sort_keys=False, width=200, default_flow_style=None)
-    if entry.probes:  # It is appended as text, because the dump above would write it in braces.
-        probe = yaml.safe_dump({"tcp": entry.probes[0].tcp})
-        text += f"      probes:\n        - {probe}"
+    if entry.probes:  # They are appended as text, because the dump above would write them in braces.
+        entries = ({"http": probe.http} if probe.http else {"tcp": probe.tcp} for probe in entry.probes)
+        text += "      probes:\n" + "".join(f"        - {yaml.safe_dump(probe)}" for probe in entries)
     return text
 
 

@@ -1,17 +1,20 @@
 """Proposes a target's application, configuration, data and probe from what its running service shows."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.errors import UnavailableError
 from modules.upgrader.config import NamedTarget, Probe
+from modules.upgrader.host.health.probes import ProbeSpec, spec_of
 from modules.upgrader.keadm.adding.application import find_application
 from modules.upgrader.keadm.adding.findings import Finding, Report, outermost
 from modules.upgrader.keadm.adding.own_paths import OwnPaths
 from modules.upgrader.keadm.adding.running import RunningService
 
 _FIRST_EPHEMERAL_PORT = 32768
+_HTTP_PATHS = ("/", "/healthz", "/health")
 
 
 def propose(service: RunningService, report: Report) -> NamedTarget:
@@ -53,6 +56,38 @@ def with_kept_paths(service: RunningService, entry: NamedTarget, data: Sequence[
     for finding in kept:
         report.state(finding, "excluded from upgrades and rollbacks")
     return replace(entry, exclude=tuple(str(finding.path) for finding in kept) or None)
+
+
+def find_probes(service: RunningService, run: Callable[[ProbeSpec], None]) -> tuple[Probe, ...]:
+    """Return a probe of the first port that accepts connections, and of the first that answers HTTP well.
+
+    A port accepts connections even if every request fails, so HTTP replaces TCP where both pass.
+    """
+    ports = [probe for probe in possible_probes(service) if not _failure(run, probe)]
+    for port in ports:
+        if http := _find_http(port.tcp, run):
+            return (http,) if port == ports[0] else (ports[0], http)
+    return tuple(ports[:1])
+
+
+def _find_http(address: str, run: Callable[[ProbeSpec], None]) -> Probe | None:
+    for scheme in ("http", "https"):
+        for path in _HTTP_PATHS:
+            probe = Probe(http=f"{scheme}://{address}{path}")
+            failure = _failure(run, probe)
+            if failure is None:
+                return probe
+            if not failure.startswith("HTTP "):  # The port speaks another protocol.
+                break
+    return None
+
+
+def _failure(run: Callable[[ProbeSpec], None], probe: Probe) -> str | None:
+    try:
+        run(spec_of(probe))
+    except UnavailableError as error:
+        return error.reason
+    return None
 
 
 def possible_probes(service: RunningService) -> Iterator[Probe]:

@@ -1,13 +1,16 @@
 """What `keadm targets --add` proposes for a running service, and which flags it takes."""
 
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from beehive import config as configuration
-from beehive.errors import RejectedError
-from modules.upgrader.config import Config, NamedTarget
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.config import Config, NamedTarget, Probe
+from modules.upgrader.host.health.probes import Prober, spec_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.host.system import shared_files
@@ -185,6 +188,44 @@ def test_unit_that_cannot_be_a_target_is_explained(unit, shown, has_process, pro
 
 def test_running_service_that_a_timer_also_starts_is_supported():
     assert why_unsupported("report", Unit(), {"TriggeredBy": "report.timer"}, has_process=True) is None
+
+
+@pytest.fixture
+def web():
+    """A web server that answers each path with its status in `statuses`, and any other with 404."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(server.statuses.get(self.path, 404))
+            self.end_headers()
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def proposed_probes(port):
+    found = RunningService(name="a", binary=Path(), command=("a", str(port)), listeners=(("127.0.0.1", port),))
+    return proposal.find_probes(found, Prober(0.0))
+
+
+@pytest.mark.parametrize("path", ["/", "/healthz"])
+def test_proposed_probe_fails_a_release_that_answers_every_request_with_500(web, path):
+    web.statuses = {path: 200}
+    (probe,) = proposed_probes(web.server_port)
+
+    web.statuses = {path: 500}
+
+    with pytest.raises(UnavailableError, match="HTTP 500"):
+        Prober(0.0)(spec_of(probe))
+
+
+@pytest.mark.parametrize("status", [401, 404, 500])
+def test_port_that_does_not_answer_http_well_gets_a_tcp_probe(web, status):
+    web.statuses = {"/": status}
+
+    assert proposed_probes(web.server_port) == (Probe(tcp=f"127.0.0.1:{web.server_port}"),)
 
 
 def test_port_that_the_kernel_chose_is_not_probed():
