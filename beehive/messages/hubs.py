@@ -95,6 +95,6 @@ class NodeExists(Request[bool], frozen=True, kw_only=True, gc=False, tag="hubs.n
 
 
 class GetIdentity(Request[int], frozen=True, kw_only=True, gc=False, tag="hubs.get-identity"):
-    """A request from a hub for the latest identity that has connected under a name, or 0. The bridge answers it."""
+    """A request from a hub for what `Identities.for_hub` says of a name. The bridge answers it."""
 
     node: str

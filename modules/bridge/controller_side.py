@@ -440,7 +440,7 @@ class _Term:
         result = codec.Result(call.number, error=error)
         request: Request[Any] = call.request
         if isinstance(call.request, GetIdentity):
-            result = codec.result_of(call.number, self._directory.identities.current(call.request.node))
+            result = codec.result_of(call.number, self._directory.identities.for_hub(call.request.node))
         elif self._allows(link, call.request):
             try:
                 result = codec.result_of(call.number, await self._endpoint.ask(request))

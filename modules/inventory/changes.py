@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from beehive.api.nodes.identities import IDENTITY, identity_on
+from beehive.api.nodes.identities import IDENTITY, PREVIOUS_IDENTITY, identity_on
 from beehive.api.nodes.inventory import AGENT_CONNECTED, INVENTORY, connection_of, inventory_of, is_connected, parsed
 from beehive.api.nodes.node import OFFLINE_LABEL, Node, NodeCondition, is_ready
 from beehive.api.nodes.outages import OUTAGES, after_report, encode_outages, outages_on
@@ -16,6 +16,7 @@ from modules.rules.health import may_be_broken, without_answers
 
 _PATH = "/metadata/annotations/" + INVENTORY.replace("/", "~1")
 _IDENTITY_PATH = "/metadata/annotations/" + IDENTITY.replace("/", "~1")
+_PREVIOUS_PATH = "/metadata/annotations/" + PREVIOUS_IDENTITY.replace("/", "~1")
 _OUTAGES_PATH = "/metadata/annotations/" + OUTAGES.replace("/", "~1")
 REJECTED = "the hub rejects its certificate, which is revoked, has expired, or is for another name"
 NO_ROOM = "the hubs have no room for it; add hubs, or raise cloudhub.maxNodes"
@@ -40,10 +41,12 @@ def identity_patch(node: Node, current: int) -> PatchNode | None:
     if current <= identity_on(node) or (meta.annotations or {}).get(IDENTITY) == str(current):
         return None
     if meta.annotations is None:
-        operation = PatchOperation("add", "/metadata/annotations", {IDENTITY: str(current)})
+        operations = [PatchOperation("add", "/metadata/annotations", {IDENTITY: str(current)})]
     else:
-        operation = PatchOperation("add", _IDENTITY_PATH, str(current))
-    return PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=(operation,))
+        operations = [PatchOperation("add", _IDENTITY_PATH, str(current))]
+    if previous := identity_on(node):
+        operations.append(PatchOperation("add", _PREVIOUS_PATH, str(previous)))
+    return PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=tuple(operations))
 
 
 def inventory_patch(node: Node, session: Session | None, now: float) -> PatchNode | None:

@@ -10,16 +10,21 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from beehive.api.nodes.inventory import INVENTORY
 from beehive.api.nodes.node import Node
 from beehive.errors import RejectedError
 
 IDENTITY = "beehive/identity"
 """The annotation with the latest identity that has connected under the Node's name."""
+PREVIOUS_IDENTITY = "beehive/previous-identity"
+"""The annotation with the identity that the latest one has ended, to which an operator can give the name back."""
 IDENTITY_URI = "urn:beehive:identity:"
 """The prefix of the subject alternative name with which a certificate states its identity."""
 IDENTITY_HEADER = "Beehive-Identity"
 """The header in which a box that joins with a token names the identity that it has."""
-ENDED = "another box has replaced this one under its name; see docs/run/replacing-hosts.md"
+ENDED = "another box has joined under this name and replaced this one; to undo that, run: beehive edge readmit NODE"
+UNNUMBERED = -1
+"""Tells a separate hub that a name is taken, but only by boxes that joined before there were identities."""
 
 _NUMBER = re.compile(r"[0-9]{1,18}")
 _UNSTATED = "issued-"
@@ -63,9 +68,9 @@ def identity_in_certificate(uris: Iterable[str], begins: float, ends: float) -> 
     return Identity(int(issued * 1000), is_stated=False)
 
 
-def identity_on(node: Node) -> int:
+def identity_on(node: Node, annotation: str = IDENTITY) -> int:
     """Return the identity that the Node records, or 0. A damaged record is replaced when the host connects."""
-    text = (node.metadata.annotations or {}).get(IDENTITY, "")
+    text = (node.metadata.annotations or {}).get(annotation, "")
     return int(text) if _NUMBER.fullmatch(text) else 0
 
 
@@ -79,15 +84,26 @@ class Identities:
         """Return the latest identity that has connected under this name, or 0."""
         return self._current.get(node, 0)
 
+    def is_taken(self, node: str) -> bool:
+        """Return whether any box has connected under this name."""
+        return node in self._current
+
+    def for_hub(self, node: str) -> int:
+        """Return what another process must `advance` to in order to know the same."""
+        return self.current(node) or (UNNUMBERED if self.is_taken(node) else 0)
+
     def advance(self, node: str, since: int) -> None:
         """End the name's identities before this one."""
-        if since > self.current(node):
+        if since == UNNUMBERED:
+            self._current.setdefault(node, 0)
+        elif since > self.current(node):
             self._current[node] = since
 
     def read(self, nodes: Iterable[Node]) -> None:
         """Add what the Nodes record."""
         for node in nodes:
-            self.advance(node.metadata.name, identity_on(node))
+            has_connected = INVENTORY in (node.metadata.annotations or {})
+            self.advance(node.metadata.name, identity_on(node) or (UNNUMBERED if has_connected else 0))
 
     def is_later(self, node: str, identity: Identity | None) -> bool:
         """Return whether this identity would end the current one."""
@@ -95,6 +111,7 @@ class Identities:
 
     def connected(self, node: str, identity: Identity | None, *, is_contested: bool = False) -> None:
         """Record that a box has connected. It ends nothing while an earlier box may be connected too."""
+        self.advance(node, UNNUMBERED)
         if identity and identity.is_stated and not is_contested:
             self.advance(node, identity.since)
 
@@ -106,6 +123,14 @@ class Identities:
         """Raise EndedError if a later box has connected under this name."""
         if self.has_ended(node, identity):
             raise EndedError(ENDED)
+
+    def check_ordinary_token(self, node: str, held: Identity | None) -> None:
+        """Raise RejectedError if a token that names no node would give a new box the name of another."""
+        if held is None and self.is_taken(node):
+            raise RejectedError(
+                f"another box has the name {node[:60]}, and this one would lock it out. Choose another name, or to "
+                f"replace that box, use a token from: beehive token create --node {node[:60]}"
+            )
 
     def next_for(self, node: str, held: Identity | None, now: float) -> int:
         """Return the identity for a new certificate of a box that has `held`. Raise EndedError if that has ended."""

@@ -90,7 +90,8 @@ def restore(where: Cluster, backup: BinaryIO) -> None:
     saved, revoked = read_backup(backup)
     current = with_pki_admin(where, lambda admin: admin.restore(saved, revoked))
     click.echo(f"The CA {hashlib.sha256(saved.ca.certificate).hexdigest()} is trusted, and its hosts will reconnect.")
-    click.echo(f"Revoked nodes in the backup: {len(revoked)}. Repeat any later revocation: beehive edge revoke NODE")
+    count = sum(bool(entry.before) for entry in revoked.all())
+    click.echo(f"Revoked nodes in the backup: {count}. Repeat any later revocation: beehive edge revoke NODE")
     if current.ca != saved.ca:
         click.echo("The hosts will move to the hub's newer CA, so make a new backup now.")
 

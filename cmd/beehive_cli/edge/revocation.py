@@ -4,10 +4,13 @@ from collections.abc import Sequence
 
 import click
 
+from beehive.api.nodes.identities import PREVIOUS_IDENTITY, identity_on
 from beehive.environment import rfc3339
+from beehive.errors import RejectedError
 from beehive_cli.cluster.list_options import ListOptions, list_options, poll, show_each
 from beehive_cli.cluster.options import Cluster, now, show, where
 from beehive_cli.display.formatting import until
+from beehive_cli.node.client import get_node
 from beehive_cli.token.command import with_pki_admin
 from modules.cloudhub.credentials.revocations import Revocation
 
@@ -32,9 +35,24 @@ def revoke(where: Cluster, node: str, reason: str) -> None:
 @where
 @click.argument("node")
 def readmit(where: Cluster, node: str) -> None:
-    """Let the installer's Pod join the revoked NODE again. Its old certificates stay revoked."""
-    with_pki_admin(where, lambda admin: admin.readmit_node(node))
-    click.echo(f"The Pod of beehive-agent on {node} may join again. It retries within five minutes.")
+    """Let a host that is locked out connect as NODE again.
+
+    If NODE is revoked, the installer's Pod may join it again, and its old certificates stay revoked. Otherwise the name
+    goes back to the box that another one has replaced.
+    """
+    if with_pki_admin(where, lambda admin: admin.readmit_node(node)):
+        click.echo(f"The Pod of beehive-agent on {node} may join again. It retries within five minutes.")
+        return
+    found = where.connect(lambda client: get_node(client, node))
+    current = identity_on(found)
+    if not current:
+        raise RejectedError(f"{node} is neither revoked nor replaced. To list the revoked nodes: beehive edge revoked")
+    previous = identity_on(found, PREVIOUS_IDENTITY)
+    with_pki_admin(where, lambda admin: admin.give_name_back(node, previous, current))
+    click.echo(
+        f"If a box has replaced another as {node}, the earlier one has the name again when it next connects, "
+        "and the later one is refused from then on. A refused agent retries within ten minutes."
+    )
 
 
 @click.command()

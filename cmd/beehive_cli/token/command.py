@@ -41,7 +41,7 @@ def token() -> None:
 
 @token.command()
 @where
-@click.option("--node", default="", metavar="NAME", help="Only this node may use it.")
+@click.option("--node", default="", metavar="NAME", help="Only this node may use it. It may replace a box.")
 @click.option("--uses", default=1, type=click.IntRange(0), show_default=True, help="Number of nodes; 0 for no limit.")
 @click.option("--ttl", default="24h", callback=_duration, show_default=True, help="How long it is valid.")
 def create(where: Cluster, node: str, uses: int, ttl: float) -> None:

@@ -84,10 +84,20 @@ class PkiAdmin:
         with suppress(UnavailableError, RejectedError):  # The user may lack the right, and a running hub does it too.
             await self._store.copy_revocations(listed, Revocations())
 
-    async def readmit_node(self, node: str) -> None:
-        """Let the installer's Pod join a revoked node again. Raise RejectedError if the node is not revoked."""
+    async def readmit_node(self, node: str) -> bool:
+        """Let the installer's Pod join a revoked node again. Return False if it was not barred."""
+        if not (await self._store.revocations()).bars_pod(node):
+            return False
         await self._store.update(
             self._store.names.revoked, lambda data: revocations.write(revocations.read(data).readmit(node))
+        )
+        return True
+
+    async def give_name_back(self, node: str, previous: int, current: int) -> None:
+        """Let the box that the `current` identity has replaced take the name back."""
+        await self._store.update(
+            self._store.names.revoked,
+            lambda data: revocations.write(revocations.read(data).give_back(node, previous, current)),
         )
 
     async def revoked(self) -> tuple[Revocation, ...]:
@@ -95,7 +105,7 @@ class PkiAdmin:
         listed = await self._store.revocations()
         with suppress(UnavailableError):  # The user may have the right to read only the list.
             listed = listed.including(revocations.read(await self._store.read(self._store.names.server)))
-        return listed.all()
+        return tuple(entry for entry in listed.all() if entry.before)
 
     async def authority(self) -> Authority:
         """Return the current CA and the earlier ones that are still trusted."""

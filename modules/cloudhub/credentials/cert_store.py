@@ -64,11 +64,15 @@ class CertStore:
         Raise RejectedError if the certificate is not a node's, has expired, is revoked or is of a replaced box.
         """
         begins, ends = identity.lifetime_of(certificate)
-        holder = Holder(identity.node_of(certificate), begins, ends, identity.identity_of(certificate))
+        node = identity.node_of(certificate)
+        stated = identity.identity_of(certificate)
+        holder = Holder(node, begins, ends, self.revocations.identity_of(node, stated))
         if self._environment.now() > holder.ends:
             raise identity.ExpiredError(identity.EXPIRED)
         self.revocations.check(holder.node, holder.begins)
         self.identities.check(holder.node, holder.identity)
+        if holder.identity != stated:  # An operator has chosen this box, so there is no contest with the other.
+            self.identities.advance(node, holder.identity.since)
         return holder
 
     async def refresh_identity(self, node: str) -> None:

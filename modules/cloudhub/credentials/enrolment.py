@@ -109,7 +109,7 @@ class Enrolment:
             if who.certificate and not who.authorization:
                 held = await self._renew(who.certificate, node)
             else:
-                await self._admit_by_token(tokens.bearer(who.authorization), use, held)
+                held = await self._admit_by_token(tokens.bearer(who.authorization), use, held)
             await self._cert_store.refresh_identity(node)
             since = self._cert_store.identities.next_for(node, held, self._environment.now())
         except RejectedError as error:
@@ -125,12 +125,20 @@ class Enrolment:
         begins = self._cert_store.revocations.not_before(node)
         return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins, since))
 
-    async def _admit_by_token(self, token: str, use: tokens.Use, held: Identity | None) -> None:
-        """Check a Pod's token or a join token. Raise RejectedError or UnavailableError unless it admits the node."""
+    async def _admit_by_token(self, token: str, use: tokens.Use, named: Identity | None) -> Identity | None:
+        """Check a Pod's token or a join token, and return the identity that the box keeps of the one that it has named.
+
+        Raise RejectedError or UnavailableError unless the token admits the node.
+        """
+        held = named and self._cert_store.revocations.identity_of(use.node, named)
         if is_of_kubernetes(token):
             await self._pod_join.admit(token, use.node)
-        else:
-            await self._redeem(token, use, held)
+            return held
+        may_replace = await self._redeem(token, use, held)
+        identities = self._cert_store.identities
+        if may_replace or held != named or not identities.is_taken(use.node):
+            return held
+        return Identity(identities.current(use.node))  # What a box names is not proved, so it must end no other box.
 
     async def _renew(self, certificate: Mapping[str, Any], node: str) -> Identity:
         """Check that the caller's current certificate entitles it to a new one for `node`, and return its identity.
@@ -150,17 +158,19 @@ class Enrolment:
             raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {error}") from None
         return holder.identity
 
-    async def _redeem(self, text: str, use: tokens.Use, held: Identity | None) -> None:
-        """Validate a token and record its use. A replaced box is refused, and does not use the token up.
+    async def _redeem(self, text: str, use: tokens.Use, held: Identity | None) -> bool:
+        """Validate a token, record its use, and return whether it may replace a box. A refusal does not use it up.
 
         Raise RejectedError if the token is invalid, and UnavailableError if it cannot be checked for any reason.
         """
         # A rejected token is kept here instead of being raised, because a RejectedError from `update` means that the
         # Secret is unusable.
         rejections: list[RejectedError] = []
+        may_replace = False
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             """Return the Secret's data with this use of the token recorded, or None if nothing is to be written."""
+            nonlocal may_replace
             rejections.clear()
             now = self._environment.now()
             stored = tokens.read(data)
@@ -169,14 +179,16 @@ class Enrolment:
             try:
                 updated = tokens.redeem(stored, text, use, now, self._cert_store.revocations.not_before(use.node))
                 self._cert_store.identities.check(use.node, held)
+                may_replace = tokens.is_for_one_node(stored, text)
+                if not may_replace:
+                    self._cert_store.identities.check_ordinary_token(use.node, held)
             except RejectedError as error:
                 rejections.append(error)
                 return None
             return None if updated is stored else tokens.write(updated, now)
 
         self._screen(text, use)
-        if held:
-            await self._cert_store.refresh_identity(use.node)
+        await self._cert_store.refresh_identity(use.node)
         async with self._one_at_a_time:
             self._screen(text, use)  # the list may have been refreshed during the wait
             try:
@@ -185,6 +197,7 @@ class Enrolment:
                 raise UnavailableError(error.reason) from None
         if rejections:
             raise rejections[0]
+        return may_replace
 
     def _screen(self, text: str, use: tokens.Use) -> None:
         """Raise RejectedError if the cached list shows that the token is invalid. This never admits a token.

@@ -3,6 +3,8 @@
 The Secret named by `Config.secrets.revoked` holds the list under the key `revoked`. An entry revokes all certificates
 that a node received before a given time. No serial numbers are needed, and the node can join again with a new token.
 The Secret with the hub's certificate has a copy under the same key, so that a deleted list admits nobody.
+
+An entry also says to which replaced boxes an operator has given the name back. If it only says that, its time is 0.
 """
 
 from collections.abc import Mapping
@@ -11,6 +13,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.nodes.identities import Identity
 from beehive.errors import RejectedError
 
 REVOKED = "revoked"
@@ -27,6 +30,8 @@ class Revocation(Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     readmitted: bool = False
     """Whether the installer's Pod may join the node again. The revoked certificates stay revoked."""
+    given_back: tuple[tuple[int, int], ...] = ()
+    """Ranges of identities, oldest first. A box from the first up to the second counts as later than the second."""
 
 
 class Revocations:
@@ -52,9 +57,10 @@ class Revocations:
 
         No command removes an entry or moves its date back, so such a difference always means that data was lost.
         """
-        return Revocations(
-            (*self.all(), *(entry for entry in earlier.all() if entry.before > self.not_before(entry.node)))
-        )
+        return Revocations((*self.all(), *(entry for entry in earlier.all() if self._lacks(entry))))
+
+    def _lacks(self, entry: Revocation) -> bool:
+        return entry.node not in self._by_node or entry.before > self.not_before(entry.node)
 
     def check(self, node: str, begins: float) -> None:
         """Raise RejectedError if the node's certificate, which is valid from `begins`, is revoked."""
@@ -78,16 +84,33 @@ class Revocations:
         return revocation is not None and not revocation.readmitted
 
     def readmit(self, node: str) -> "Revocations":
-        """Return a new list that lets the node's Pod join again. Raise RejectedError if the node is not revoked."""
-        if node not in self._by_node:
-            raise RejectedError(f"{node[:60]} is not revoked. To list the revoked nodes, run: beehive edge revoked")
+        """Return a new list that lets the node's Pod join again."""
         return Revocations(
             tuple(replace(entry, readmitted=True) if entry.node == node else entry for entry in self.all())
         )
 
+    def give_back(self, node: str, previous: int, current: int) -> "Revocations":
+        """Return a new list by which the boxes from the `previous` identity on can take the name from the `current`."""
+        entry = self._by_node.get(node) or Revocation(node, 0, readmitted=True)
+        if entry.given_back and current - entry.given_back[-1][1] in (0, 1):  # This is a repetition.
+            return self
+        entry = replace(entry, given_back=(*entry.given_back, (previous, current)))
+        return Revocations((entry, *(other for other in self.all() if other.node != node)))
+
+    def identity_of(self, node: str, stated: Identity) -> Identity:
+        """Return the identity with which a box counts. It is the stated one unless the name was given back to it."""
+        for first, ended in self._ranges(node):
+            if first <= stated.since < ended:
+                stated = Identity(ended + 1)
+        return stated
+
+    def _ranges(self, node: str) -> tuple[tuple[int, int], ...]:
+        return self._by_node[node].given_back if node in self._by_node else ()
+
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
         """Return a new list that also revokes all of the node's current certificates."""
-        return Revocations((*self.all(), Revocation(node, int(now) + 1, reason[:_MAX_REASON])))
+        entry = Revocation(node, int(now) + 1, reason[:_MAX_REASON], given_back=self._ranges(node))
+        return Revocations((*self.all(), entry))
 
 
 def read(data: Mapping[str, bytes]) -> Revocations:

@@ -168,6 +168,11 @@ def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: f
     return replace(stored, tokens=tuple(updated if listed.id == token.id else listed for listed in stored.tokens))
 
 
+def is_for_one_node(stored: TokenList | None, text: str) -> bool:
+    """Return whether a token that `redeem` has accepted names its node."""
+    return stored is not None and bool(_known(stored, text).node)
+
+
 def _known(stored: TokenList, text: str) -> Token:
     """Verify a token's signature and return its record in the list. Raise RejectedError if either step fails."""
     options: jwt.types.Options = {"require": ["exp", "jti"], "verify_exp": False}  # `redeem` checks the expiry

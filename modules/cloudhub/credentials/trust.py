@@ -80,7 +80,7 @@ def _restored_secrets(names: Secrets, stored: Mapping[str, Mapping[str, bytes]],
 def _locked_out(nodes: Iterable[Node], authority: Authority, revoked: revocations.Revocations) -> list[str]:
     """Return the names of the hosts that trust none of the hub's CAs. A revoked host is meant to stay out."""
     accepted = {hashlib.sha256(der).hexdigest() for der in (authority.ca.certificate, *authority.trusted)}
-    revoked_names = {entry.node for entry in revoked.all()}
+    revoked_names = {entry.node for entry in revoked.all() if entry.before}
     distrusting = sorted(node.metadata.name for node in nodes if _trusts_only_others(node, accepted))
     return [name for name in distrusting if name not in revoked_names]
 

@@ -5,7 +5,9 @@ import contextlib
 import shutil
 
 import pytest
+from websockets.exceptions import InvalidStatus
 
+from beehive.api.nodes.identities import IDENTITY, PREVIOUS_IDENTITY
 from beehive.errors import RejectedError
 from beehive_cli.root import run
 from modules.edgehub import identity
@@ -134,6 +136,37 @@ def test_revoked_node_stays_out_until_it_is_readmitted(site):
         assert "beehive edge readmit edge-f" in site.refusal(site.token("on-f"), "edge-f")
         assert edge("readmit") == 0
         wait_until(lambda: not site.is_refused(site.token("on-f"), "edge-f"), "it may join", 60, pause=0.5)
+
+
+def test_readmit_gives_a_replaced_box_its_name_back(site, tmp_path):
+    def joined(box, token):
+        asyncio.run(join(f"https://127.0.0.1:{site.cloud.https_port}", token, "edge-g", tmp_path / box))
+
+    def connects(box):
+        async def visit():
+            await (await raw(f"127.0.0.1:{site.cloud.websocket_port}", tmp_path / box)).close()
+
+        with contextlib.suppress(InvalidStatus):
+            return not asyncio.run(visit())
+        return False
+
+    def annotations():
+        return site.server.get("/api/v1/nodes/edge-g")["metadata"].get("annotations", {})
+
+    site.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "edge-g"}})
+    add_pod(site.server, "on-g", "edge-g")
+    joined("van", site.cloud.join_token())
+    wait_until(lambda: connects("van") and IDENTITY in annotations(), "the van is the node", 60, pause=1)
+    with pytest.raises(RejectedError, match="another box has the name edge-g"):
+        joined("depot", site.cloud.join_token())
+    joined("depot", f"{site.ca()}.{site.token('on-g')}")
+    wait_until(lambda: connects("depot") and PREVIOUS_IDENTITY in annotations(), "the van is replaced", 60, pause=1)
+    assert not connects("van")
+
+    assert run(["edge", "readmit", "edge-g", "--kubeconfig", str(site.server.kubeconfig)]) == 0
+
+    wait_until(lambda: connects("van"), "the van has its name back", 60, pause=1)
+    assert not connects("depot")
 
 
 @pytest.mark.exhaustive

@@ -74,7 +74,7 @@ async def test_replaced_box_gets_nothing_while_the_spare_is_off(tmp_path, as_rel
             await renewed(cloud, old)
         async with httpx.AsyncClient(verify=identity.load(old)[1], trust_env=False) as http:
             assert (await http.post(f"{cloud.url}/nodeupgrade", json=VERDICT)).status_code == 403
-        token = cloud.secrets.token(uses=1)
+        token = cloud.secrets.token(node=NODE, uses=1)
         with pytest.raises(RejectedError, match=ENDED):
             await join(cloud.url, token, NODE, old)
         assert cloud.module.fleet.rejected == set()
@@ -85,6 +85,57 @@ async def test_replaced_box_gets_nothing_while_the_spare_is_off(tmp_path, as_rel
         await join(cloud.url, token, NODE, old)
         await visit(cloud, old)
         assert await forbidden(raw(cloud.server, spare)) == ENDED
+
+
+@always_on_both_topologies
+@pytest.mark.parametrize("is_from_release", [False, True])
+async def test_ordinary_token_does_not_take_a_parked_vans_name(tmp_path, as_released, is_from_release):
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        joining = cloud.join(NODE, tmp_path / "van")
+        van = await (as_released(joining, age=60) if is_from_release else joining)
+        await visit(cloud, van)
+        token = cloud.secrets.token(uses=1)
+
+        with pytest.raises(RejectedError, match=f"another box has the name {NODE}.* --node {NODE}"):
+            await join(cloud.url, token, NODE, tmp_path / "depot")
+
+        await visit(cloud, van)
+        await join(cloud.url, token, NODE, van)  # The refusal has not used the token up.
+        await visit(cloud, van)
+
+
+async def test_box_that_names_a_later_identity_with_an_ordinary_token_ends_no_other(tmp_path):
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        van = await cloud.join(NODE, tmp_path / "van")
+        first = await visit(cloud, van)
+        spare = await cloud.join(NODE, tmp_path / "spare")
+
+        await join(cloud.url, cloud.secrets.token(), NODE, spare)
+
+        assert await visit(cloud, spare) == first
+        await visit(cloud, van)
+
+
+@always_on_both_topologies
+async def test_name_that_is_given_back_returns_to_the_replaced_box_alone(tmp_path):
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        since = {}
+        for box in ("retired", "van", "depot"):
+            since[box] = (await visit(cloud, await cloud.join(NODE, tmp_path / box))).since
+
+        await cloud.change_revocations(lambda book: book.give_back(NODE, since["van"], since["depot"]))
+
+        assert await forbidden(raw(cloud.server, tmp_path / "retired")) == ENDED
+        await visit(cloud, tmp_path / "depot")  # It serves until the van is back.
+        returned = await visit(cloud, tmp_path / "van")
+        assert await forbidden(raw(cloud.server, tmp_path / "depot")) == ENDED
+        await cloud.change_revocations(lambda book: book.give_back(NODE, since["depot"], returned.since))
+        assert await forbidden(raw(cloud.server, tmp_path / "depot")) == ENDED, "a repeated command swaps nothing"
+        await join(cloud.url, cloud.secrets.token(), NODE, tmp_path / "van")
+        assert await visit(cloud, await renewed(cloud, tmp_path / "van")) == returned
 
 
 async def test_refused_agent_stops_dialling_until_it_has_joined_again(tmp_path):

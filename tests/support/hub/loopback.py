@@ -3,7 +3,7 @@
 import asyncio
 import ssl
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -133,11 +133,15 @@ class Hub:
 
     async def revoke(self, node: str, reason: str = "") -> None:
         """Revoke a node, like `beehive edge revoke`, and wait until the hub has applied it."""
+        await self.change_revocations(lambda book: book.revoke(node, Environment().now(), reason))
+
+    async def change_revocations(self, change: Callable[[revocations.Revocations], revocations.Revocations]) -> None:
+        """Change the revocation list, and wait until the hub has applied it."""
         fleet = self.module.fleet
         assert fleet is not None
         before = fleet.revocations
         book = revocations.read(self.secrets.stored.get("beehive-revoked", (0, {}))[1])
-        self.secrets.write("beehive-revoked", revocations.write(book.revoke(node, Environment().now(), reason)))
+        self.secrets.write("beehive-revoked", revocations.write(change(book)))
         self.peers.publish(SecretChanged(name="beehive-revoked"))
         await until(lambda: fleet.revocations is not before, "the hub knows of the revocation")
 
@@ -145,8 +149,8 @@ class Hub:
         return (await self.online()).open_since > 0 and not self.peers.module.waits_for
 
     async def join(self, node: str, directory: Path) -> Path:
-        """Join a node with a token as an agent does, and store its identity in `directory`."""
-        await join(self.url, self.secrets.token(token_id=Environment().new_id()), node, directory)
+        """Join a node with a token for its name as an agent does, and store its identity in `directory`."""
+        await join(self.url, self.secrets.token(node=node, token_id=Environment().new_id()), node, directory)
         return directory
 
 

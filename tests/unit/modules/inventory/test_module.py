@@ -73,12 +73,12 @@ class InventoryHarness:
         if isinstance(request, PatchNodeCondition):
             conditions = (*(each for each in node.status.conditions if each.type == "Ready"), request.condition)
             return Patched(self.store(replace(node, status=replace(node.status, conditions=conditions))))
-        (operation,) = request.operations
-        key = operation.path.rpartition("/")[2].replace("~1", "/")
-        annotations = {name: value for name, value in node.metadata.annotations.items() if name != key}
-        return Patched(
-            self.annotate(request.name, annotations | ({} if operation.op == "remove" else {key: operation.value}))
-        )
+        annotations = dict(node.metadata.annotations)
+        for operation in request.operations:
+            key = operation.path.rpartition("/")[2].replace("~1", "/")
+            annotations.pop(key, None)
+            annotations |= {} if operation.op == "remove" else {key: operation.value}
+        return Patched(self.annotate(request.name, annotations))
 
     def annotate(self, name, annotations):
         node = self.nodes[name]
