@@ -105,7 +105,7 @@ agent:
   tolerations: [{ operator: Exists }]
   # How many hosts, or what percentage, get a change at once. Hosts that are offline do not count.
   maxUnavailable: 3
-  # Settings for the hosts, as in edge.yaml. A host's own edge.yaml outranks them. Whoever may read the Pods can read them.
+  # Settings for the hosts, as in edge.yaml. A host's own edge.yaml outranks them. They travel in a Secret, as the files do.
   config: {}
   # Files for /etc/beehive/files on the hosts, as name: text, such as public keys and CA certificates.
   files: {}
@@ -203,7 +203,7 @@ allowDrain: false
 waitForResources: []
 # Affinity of the Pods. The rule against edge nodes is added to each required node selector term.
 affinity: {}
-# More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.
+# More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom. A URL with a password goes into a Secret.
 env: []
 # The name that other charts have for `env`. Both lists apply.
 extraEnv: []

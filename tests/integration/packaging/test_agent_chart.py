@@ -1,5 +1,6 @@
 """What the chart asks of the hosts, as Helm renders it."""
 
+import base64
 import json
 import re
 
@@ -23,7 +24,11 @@ def templates(*options):
 
 
 def request(*options):
-    return json.loads(templates(*ENABLED, *options)["beehive-agent"]["metadata"]["annotations"]["beehive/request"])
+    objects = list(yaml.safe_load_all(render(build(HELM), *ENABLED, *options)))
+    (secret,) = (one for one in objects if one["kind"] == "Secret")
+    (daemon_set,) = (one for one in objects if one["kind"] == "DaemonSet" and one["metadata"]["name"] == "beehive-agent")
+    assert secret["metadata"]["name"] in str(daemon_set["spec"]["template"]["spec"]["volumes"])
+    return json.loads(base64.b64decode(secret["data"]["request"]))
 
 
 def settings(*options):
@@ -59,6 +64,26 @@ def test_documented_values_arrive_unchanged_and_do_not_restart_the_hub(tmp_path)
     assert settings(option)["upgrader"].images.max_bytes_per_second == 5_000_000
     assert request(option)["files"] == {**yaml.safe_load(example)["agent"]["files"], "odd": '$(NODE_NAME) {{ . }} " <'}
     assert templates(*ENABLED, option)["beehive"] == templates(*ENABLED)["beehive"]
+
+
+def test_logins_are_only_in_secrets_that_no_role_names_and_an_edit_replaces_the_pods():
+    def rendered(password):
+        proxy = f"http://bee:{password}@proxy:3128"
+        values = (f"agent.config.edgehub.proxy={proxy}", f"agent.files.auth={password}")
+        values += ("env[0].name=HTTPS_PROXY", f"env[0].value={proxy}", "env[1].name=NO_PROXY", "env[1].value=.svc")
+        objects = list(yaml.safe_load_all(render(build(HELM), *ENABLED, *(f"--set={value}" for value in values))))
+        secrets = {one["metadata"]["name"]: one["data"] for one in objects if one["kind"] == "Secret"}
+        return secrets, [one for one in objects if one["kind"] != "Secret"]
+
+    secrets, public = rendered("hunter2")
+
+    assert "hunter2" not in str(public)
+    assert "{'name': 'NO_PROXY', 'value': '.svc'}" in str(public)
+    assert [b"hunter2" in base64.b64decode(value) for data in secrets.values() for value in data.values()] == [True] * 2
+    users = [one["kind"] for one in public if any(name in str(one) for name in secrets)]
+    assert sorted(users) == ["DaemonSet", "Deployment"]
+    assert rendered("hunter2")[0].keys() == secrets.keys()
+    assert rendered("another")[0].keys().isdisjoint(secrets)
 
 
 def test_daemon_set_is_off_by_default_and_one_value_uninstalls():

@@ -3,6 +3,7 @@
 The cloud runs with the shipped permissions and policies. The test stands in for the scheduler and the kubelets.
 """
 
+import base64
 import json
 
 import pytest
@@ -29,7 +30,7 @@ class Hosts:
     def deliver(self, value):
         options = ("--set=agent.enabled=true", "--set=hub.advertise={hub.example}", f"--set=agent.files.a={value}")
         objects = yaml.safe_load_all(render(build(HELM), *options))
-        self.server.apply(*(one for one in objects if one["kind"] == "DaemonSet"))
+        self.server.apply(*(one for one in objects if one["kind"] in ("Secret", "DaemonSet")))
 
     def set_ready(self, path, status):
         patch = {"status": {"conditions": [{"type": "Ready", "status": status}]}}
@@ -41,10 +42,16 @@ class Hosts:
         self.offline = set(nodes)
         self.run_pods()
 
+    def value_of(self, pod):
+        sources = pod["spec"]["volumes"][0]["projected"]["sources"]
+        (name,) = (source["secret"]["name"] for source in sources if "secret" in source)
+        request = self.server.get(f"/api/v1/namespaces/kubeedge/secrets/{name}")["data"]["request"]
+        return json.loads(base64.b64decode(request))["files"]["a"]
+
     def run_pods(self):
         for pod in self.server.get(PODS)["items"]:
             meta, node = pod["metadata"], pod["spec"].get("nodeName")
-            path, value = f"{PODS}/{meta['name']}", json.loads(meta["annotations"]["beehive/request"])["files"]["a"]
+            path, value = f"{PODS}/{meta['name']}", self.value_of(pod)
             if not node:
                 required = pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
                 target = {"name": required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0]}

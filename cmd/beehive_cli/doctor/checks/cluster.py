@@ -1,5 +1,7 @@
 """Reads a cluster for the checks, and remembers what it has read for the bundle."""
 
+import base64
+import contextlib
 import shlex
 from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
@@ -135,6 +137,16 @@ class Cluster:
         return self.settings[section]
 
     async def agent_request(self) -> Object:
-        """Return what the DaemonSet asks of the hosts, or nothing if there is none."""
+        """Return the public part of what the DaemonSet asks of the hosts, or nothing if there is none."""
         template = at(await self.workload("daemonsets", "beehive-agent"), "spec", "template")
         return msgspec.json.decode(at(template, "metadata", "annotations", "beehive/request") or "{}", type=Object)
+
+    async def agent_settings(self) -> Any:
+        """Return the hosts' settings from the DaemonSet's Secret, or their public part if that cannot be read."""
+        volumes = at(await self.workload("daemonsets", "beehive-agent"), "spec", "template", "spec", "volumes") or ()
+        sources = (source for volume in volumes for source in at(volume, "projected", "sources") or ())
+        for name in filter(None, (at(source, "secret", "name") for source in sources)):
+            with contextlib.suppress(BeehiveError, ValueError, msgspec.MsgspecError):
+                request = at(await self.get(self.path("secrets", name)), "data", "request") or ""
+                return msgspec.json.decode(base64.b64decode(request), type=Object).get("config")
+        return (await self.agent_request()).get("config")

@@ -132,7 +132,7 @@ async def _listed(cluster: Cluster, path: str, item: type[Any]) -> list[Any]:
 async def _settings_of(cluster: Cluster) -> Object:
     return {
         "cloud": yaml.safe_load(await _own_settings(cluster)),
-        "agent": (await cluster.agent_request()).get("config"),
+        "agent": await cluster.agent_settings(),
     }
 
 
@@ -152,7 +152,7 @@ async def _pods(cluster: Cluster, parts: dict[str, object]) -> list[Object]:
 
 
 def _without_request(value: Any) -> Any:
-    """Return the data without the annotation `beehive/request`, which holds the files that hosts are sent."""
+    """Return the data without the annotation `beehive/request`, in which a chart up to 0.9.0 has the hosts' files."""
     if isinstance(value, dict):
         return {key: _without_request(inner) for key, inner in value.items() if key != "beehive/request"}
     return [_without_request(inner) for inner in value] if isinstance(value, list) else value

@@ -15,7 +15,7 @@ _FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
-    """What the chart asks of each host. It is an annotation of the Pod, so it changes only as the Pods are replaced."""
+    """What the chart asks of each host. Each edit is a new Secret, so it arrives only as the Pods are replaced."""
 
     config: dict[str, Any] = {}
     """The settings for the drop-in."""
@@ -47,7 +47,7 @@ def read(directory: Path, node: str) -> Pod:
     try:
         request = msgspec.json.decode(read_bytes(directory / "request"), type=DesiredState)
     except msgspec.MsgspecError as error:
-        raise RejectedError(f"the Pod's annotation beehive/request is invalid: {error}") from None
+        raise RejectedError(f"the request in the Pod's volume is invalid: {error}") from None
     for name in request.files:
         if not _FILE_NAME.fullmatch(name):
             raise RejectedError(f"agent.files: {name[:100]!r} is not a file name; write one like cosign.pub")

@@ -45,11 +45,24 @@ app.kubernetes.io/component: agent
 {{- toJson $config -}}
 {{- end -}}
 
-{{- /* `Request` in cmd/beehive_cli/installer/pod/request.py. */ -}}
+{{- /* `DesiredState` in cmd/beehive_cli/installer/pod/request.py. It may hold logins, so it travels in a Secret. */ -}}
 {{- define "beehive.agent.request" -}}
+{"config":{{ include "beehive.agent.config" . }},"files":{{ toJson (.Values.agent.files | default dict) }}}
+{{- end -}}
+
+{{- /* Each edit makes a new Secret, so that a host gets it only with its next Pod. */ -}}
+{{- define "beehive.agent.secret" -}}
+beehive-agent-{{ include "beehive.revision" (include "beehive.agent.request" .) }}
+{{- end -}}
+
+{{- /* What every viewer may know of the request. `beehive doctor` and `beehive status` read it. */ -}}
+{{- define "beehive.agent.summary" -}}
 {{- if .Values.agent.uninstall -}}
 {"uninstall":true}
 {{- else -}}
-{"config":{{ include "beehive.agent.config" . }},"files":{{ toJson (.Values.agent.files | default dict) }}}
+{{- $config := include "beehive.agent.config" . | fromJson -}}
+{{- $allow := dig "upgrader" "targets" "beehive" "allow" list $config -}}
+{{- $upgrader := dict "targets" (dict "beehive" (dict "allow" $allow)) -}}
+{{- dict "config" (dict "edgehub" (pick $config.edgehub "cloud" "servers") "upgrader" $upgrader) | toJson -}}
 {{- end -}}
 {{- end -}}

@@ -86,3 +86,39 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- define "beehive.shipped" -}}
 {{- .text | replace "namespace: kubeedge" (printf "namespace: %s" .root.Release.Namespace) -}}
 {{- end -}}
+
+{{- /* Identifies a secret text in public. derivePassword is scrypt, which makes guessing a password from it slow. */ -}}
+{{- define "beehive.revision" -}}
+{{ derivePassword 1 "maximum" . "beehive" "revision" | sha256sum | trunc 10 }}
+{{- end -}}
+
+{{- /* The variables whose value is a URL with a password, such as a proxy's, as a JSON object. */ -}}
+{{- define "beehive.env.logins" -}}
+{{- $logins := dict -}}
+{{- range concat (.Values.env | default list) (.Values.extraEnv | default list) -}}
+{{- $value := .value | default "" | toString -}}
+{{- if and (regexMatch "^([a-zA-Z0-9+]+://)?[^/:@]*:[^/@]+@" $value) (not (contains "$(" $value)) -}}
+{{- $_ := set $logins .name $value -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $logins -}}
+{{- end -}}
+
+{{- define "beehive.env.secret" -}}
+beehive-env-{{ include "beehive.revision" (include "beehive.env.logins" .) }}
+{{- end -}}
+
+{{- /* The user's variables. Every viewer can read a Deployment, so the logins among them come from a Secret. */ -}}
+{{- define "beehive.env" -}}
+{{- $logins := include "beehive.env.logins" . | fromJson -}}
+{{- $variables := list -}}
+{{- range concat (.Values.env | default list) (.Values.extraEnv | default list) -}}
+{{- if and (hasKey $logins .name) (eq (get $logins .name) (toString .value)) -}}
+{{- $source := dict "secretKeyRef" (dict "name" (include "beehive.env.secret" $) "key" .name) -}}
+{{- $variables = append $variables (dict "name" .name "valueFrom" $source) -}}
+{{- else -}}
+{{- $variables = append $variables . -}}
+{{- end -}}
+{{- end -}}
+{{- with $variables }}{{ toYaml . }}{{ end -}}
+{{- end -}}

@@ -1,4 +1,16 @@
 {{- if or (.Values.agent).enabled (.Values.agent).uninstall }}
+{{- if not .Values.agent.uninstall }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "beehive.agent.secret" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "beehive.agent.labels" . | nindent 4 }}
+immutable: true # A kubelet then keeps its copy for a Pod that outlives the Secret.
+data:
+  request: {{ include "beehive.agent.request" . | b64enc }}
+---
+{{- end }}
 # Installs the agent on each host as a systemd service, which does not depend on this Pod.
 apiVersion: apps/v1
 kind: DaemonSet
@@ -16,8 +28,7 @@ spec:
         {{- include "beehive.agent.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
-        # A ConfigMap would reach all hosts at once.
-        beehive/request: {{ include "beehive.agent.request" . | quote }}
+        beehive/request: {{ include "beehive.agent.summary" . | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: beehive-agent
@@ -69,9 +80,11 @@ spec:
             sources:
               - downwardAPI:
                   items:
-                    - { path: request, fieldRef: { fieldPath: "metadata.annotations['beehive/request']" } }
                     - { path: uid, fieldRef: { fieldPath: metadata.uid } }
-              {{- if not .Values.agent.uninstall }}
+              {{- if .Values.agent.uninstall }}
+                    - { path: request, fieldRef: { fieldPath: "metadata.annotations['beehive/request']" } }
+              {{- else }}
+              - secret: { name: {{ include "beehive.agent.secret" . }}, items: [{ key: request, path: request }] }
               - serviceAccountToken: { path: token, audience: beehive-hub, expirationSeconds: 3600 }
               - configMap: { name: beehive-agent, items: [{ key: ca, path: ca }] }
               {{- end }}

@@ -37,7 +37,7 @@ spec:
             - name: BEEHIVE_INFORMER_POD # its label beehive/role shows whether it is the leader
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
-            {{- with concat (.Values.env | default list) (.Values.extraEnv | default list) }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with include "beehive.env" . }}{{ . | nindent 12 }}{{ end }}
           ports:
             - { name: websocket, containerPort: 10000 }
             - { name: https, containerPort: 10002 }

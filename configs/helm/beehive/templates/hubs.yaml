@@ -47,7 +47,7 @@ spec:
           args: [--mode, hub, --config, /etc/beehive/hub.yaml]
           env:
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
-            {{- with concat (.Values.env | default list) (.Values.extraEnv | default list) }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with include "beehive.env" . }}{{ . | nindent 12 }}{{ end }}
           ports:
             - { name: websocket, containerPort: 10000 }
             - { name: https, containerPort: 10002 }
