@@ -82,7 +82,7 @@ class ReasonCode(StrEnum):
     REBOOT_FAILED = (
         "RebootFailed",
         FAILURE,
-        "The host did not reboot, or a target that was running did not come back afterwards.",
+        "The host did not reboot, or a target or a control-plane component that was running did not come back.",
         f"On the host, read `beehive edge logs` and fix the cause, then {_RETRY}",
     )
     RENEWAL_FAILED = (

@@ -14,7 +14,7 @@ from beehive.config import InvalidDropIn
 from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
 from modules.upgrader.agent.command_probes import find_failing
-from modules.upgrader.attempt import confirmation, lost_link
+from modules.upgrader.attempt import components, confirmation, lost_link
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.kind import ABORTED, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.passed_probes import PassedProbes
@@ -174,7 +174,11 @@ class StepRunner:
             started_by_keadm = host.service.name if is_upgrade else None
             hosts = self._installed().values()
             reboots.check_return(other for other in hosts if other.service.name != started_by_keadm)
-        return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
+        return (
+            host.config.reboot_timeout
+            + components.max_wait(host)
+            + (reboots.max_wait(host.config) if is_upgrade else 0.0)
+        )
 
     async def _wait(self, task: Task, subject: str) -> Outcome:
         """Wait for the host administrator's decision, if the job requires one. `subject` is what is to be confirmed."""

@@ -16,6 +16,7 @@ from beehive.api.values.limits import MAX_LOG_LINES
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.change import Change, Fallbacks, Point, Restorer, Verifier
+from modules.upgrader.attempt.components import Components
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.downtime import Downtime
 from modules.upgrader.attempt.executor import Attempt, Part
@@ -275,6 +276,7 @@ class ServiceWorkflow(Part):
         self.record = replace(self.record, was_healthy=was_running and local_probes <= set(probes))
         if plan.changes_program and self.host.config.target.reboot != "Never":
             reboots.check_possible(self.host.config)
+            Components(self.attempt).note()
         # Hooks cannot veto a rollback that repairs an unhealthy service or undoes a job's upgrade.
         # A rollback in a job's name undoes that job's upgrade, unless the job itself asks for a rollback.
         undoes_job = bool(plan.job) and not plan.operation.is_rollback_job
@@ -431,6 +433,8 @@ class ServiceWorkflow(Part):
         self._run_steps(Point.STARTED)
         self._pods.verify(partial(self.verifier.verify_new, self._related.start_rest), takes_back=self._takes_back)
         self._volumes.verify()
+        if self.record.reboot_from:
+            Components(self.attempt).wait()
         verify_repair(self.attempt, self.plan.to_version)
         self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):
@@ -469,5 +473,7 @@ class ServiceWorkflow(Part):
 
     def _verify_old(self) -> None:
         self._pods.verify(partial(self.verifier.verify_old, self._related.start_rest))
+        if self.record.rollback_reboot_from:
+            Components(self.attempt).wait()
         if self.plan.is_rollback and not self.plan.operation.is_revert and not self.record.fallback:
             verify_repair(self.attempt, self.plan.backup)

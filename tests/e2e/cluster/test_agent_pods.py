@@ -204,7 +204,7 @@ def meet_release(cluster, workstation, release):
     edge.type("beehive edge uninstall --purge; rm -rf released /var/lib/beehive")
     with tarfile.open(released_tarball(release)) as tar:
         extract(tar, edge.machine.path("/root/released"))
-    workstation.type("beehive token create > join.token")
+    workstation.type("beehive token create --node edge-8 > join.token")
     edge.receive(workstation.clone / "join.token")
     edge.type(
         "released/*/install.sh --cloud https://192.0.2.1:30102 --token-file join.token --node edge-8\n"

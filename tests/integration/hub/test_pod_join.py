@@ -94,7 +94,7 @@ def test_pod_keeps_a_hosts_identity_and_is_refused_on_a_replaced_box(site, tmp_p
     rejoin("spare")
     asyncio.run(visit("spare"))
     asyncio.run(visit("image"))
-    with pytest.raises(RejectedError, match="another box has replaced this one"):
+    with pytest.raises(RejectedError, match="another box has joined under this name and replaced this one"):
         rejoin("old")
 
 
@@ -140,7 +140,7 @@ def test_revoked_node_stays_out_until_it_is_readmitted(site):
 
 def test_readmit_gives_a_replaced_box_its_name_back(site, tmp_path):
     def joined(box, token):
-        asyncio.run(join(f"https://127.0.0.1:{site.cloud.https_port}", token, "edge-g", tmp_path / box))
+        asyncio.run(join(f"https://127.0.0.1:{site.cloud.https_port}", token, "van-7", tmp_path / box))
 
     def connects(box):
         async def visit():
@@ -151,19 +151,19 @@ def test_readmit_gives_a_replaced_box_its_name_back(site, tmp_path):
         return False
 
     def annotations():
-        return site.server.get("/api/v1/nodes/edge-g")["metadata"].get("annotations", {})
+        return site.server.get("/api/v1/nodes/van-7")["metadata"].get("annotations", {})
 
-    site.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "edge-g"}})
-    add_pod(site.server, "on-g", "edge-g")
+    site.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "van-7"}})
+    add_pod(site.server, "on-van", "van-7")
     joined("van", site.cloud.join_token())
     wait_until(lambda: connects("van") and IDENTITY in annotations(), "the van is the node", 60, pause=1)
-    with pytest.raises(RejectedError, match="another box has the name edge-g"):
+    with pytest.raises(RejectedError, match="another box has the name van-7"):
         joined("depot", site.cloud.join_token())
-    joined("depot", f"{site.ca()}.{site.token('on-g')}")
+    joined("depot", f"{site.ca()}.{site.token('on-van')}")
     wait_until(lambda: connects("depot") and PREVIOUS_IDENTITY in annotations(), "the van is replaced", 60, pause=1)
     assert not connects("van")
 
-    assert run(["edge", "readmit", "edge-g", "--kubeconfig", str(site.server.kubeconfig)]) == 0
+    assert run(["edge", "readmit", "van-7", "--kubeconfig", str(site.server.kubeconfig)]) == 0
 
     wait_until(lambda: connects("van"), "the van has its name back", 60, pause=1)
     assert not connects("depot")

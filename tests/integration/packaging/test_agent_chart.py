@@ -26,7 +26,9 @@ def templates(*options):
 def request(*options):
     objects = list(yaml.safe_load_all(render(build(HELM), *ENABLED, *options)))
     (secret,) = (one for one in objects if one["kind"] == "Secret")
-    (daemon_set,) = (one for one in objects if one["kind"] == "DaemonSet" and one["metadata"]["name"] == "beehive-agent")
+    (daemon_set,) = (
+        one for one in objects if one["kind"] == "DaemonSet" and one["metadata"]["name"] == "beehive-agent"
+    )
     assert secret["metadata"]["name"] in str(daemon_set["spec"]["template"]["spec"]["volumes"])
     return json.loads(base64.b64decode(secret["data"]["request"]))
 

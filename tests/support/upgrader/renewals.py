@@ -33,6 +33,8 @@ class _Services(SimulatedServices):
 class RenewingHost(Host):
     """The whole machine, with one target of this preset. Its program exists, but no service runs."""
 
+    renews = True
+
     def __init__(self, root: Path, preset: str = "kubernetes", files: Files | None = None) -> None:
         self.root = root
         self.reboots = 0
@@ -52,7 +54,7 @@ class RenewingHost(Host):
         return host
 
     def _request(self) -> AttemptRequest:
-        fields = {"job": "renew", "uid": "6b1f", "attempt": 0, "work": "Reboot", "renews_certificates": True}
+        fields = {"job": "renew", "uid": "6b1f", "attempt": 0, "work": "Reboot", "renews_certificates": self.renews}
         versions = {"from_version": "v0.0.0", "to_version": "v0.0.0", "digest": ""}
         return AttemptRequest(settings=msgspec.Raw(settings_of(self.config)), **fields, **versions)
 

@@ -3,7 +3,7 @@
 import contextlib
 import time
 
-from msgspec import Struct
+import msgspec
 from msgspec.structs import replace
 
 from beehive.api.nodes.certificates import Certificate, Renewal
@@ -13,6 +13,7 @@ from beehive.environment import rfc3339
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.clients.linux.kill import kill_leftovers, mark
+from modules.upgrader.attempt.components import Components, ComponentsSection
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.request import load_request
@@ -28,17 +29,14 @@ from modules.upgrader.kinds.reboot.workflow import RebootWorkflow
 from modules.upgrader.redaction import describe_error, sanitised, with_last_log_line
 
 TIMEOUT = 300.0
-"""Seconds for kubeadm, which waits for an API server that is away, and for the static Pods after a boot."""
-_POLL = 0.5
+"""Seconds for kubeadm, which waits for an API server that is away."""
 
 
-class RenewalSection(Struct, frozen=True):
+class RenewalSection(ComponentsSection, frozen=True):
     """A renewal's part of the record."""
 
-    old_certificates: dict[str, Certificate] = {}
+    old_certificates: dict[str, Certificate] = msgspec.field(default_factory=dict)
     """By target, the certificate that is to be replaced."""
-    used_files: tuple[str, ...] = ()
-    """The names of the files with kubeadm's certificates that a component was running with."""
     renewal_error: str = ""
     """Why kubeadm has failed, if the host is rebooted nevertheless."""
 
@@ -75,15 +73,12 @@ class RenewalWorkflow(RebootWorkflow):
         if not self._section.old_certificates:
             old = {name: each for name, host in self._targets.items() if (each := certificates.find_renewable(host))}
             self.record = self.record.with_section(RenewalSection, old_certificates=old)
-            if host := self._control_plane():
-                used = sorted({user.file.name for user in _find_components(host)})
-                self.record = self.record.with_section(RenewalSection, used_files=tuple(used))
             self.attempt.save()
         if (host := self._control_plane()) is None:
             return
         if self.record.boots:  # kubeadm takes the lifetime from the cluster, or else uses its default.
             with contextlib.suppress(RejectedError):
-                self._await_components(host)
+                Components(self.attempt).wait(are_renewed=True)
         error = self._run_kubeadm(host)
         self.record = self.record.with_section(RenewalSection, renewal_error=error or "")
         if error and not self._is_reboot_pending():
@@ -147,8 +142,8 @@ class RenewalWorkflow(RebootWorkflow):
     # ---- after the reboot -------------------------------------------------------------------------------------------
 
     def _verify(self) -> None:
-        if control_plane := self._control_plane():
-            self._await_components(control_plane)
+        if self._control_plane():
+            Components(self.attempt).wait(are_renewed=True)
         super()._verify()
         for name, old in self._section.old_certificates.items():
             new = certificates.find_renewable(self._targets[name]) if name in self._targets else None
@@ -158,19 +153,6 @@ class RenewalWorkflow(RebootWorkflow):
                 raise _NotRenewedError(f"the host was rebooted, but {state}: {cause}")
             if old.renewal == Renewal.KUBEADM or certificates.is_rancher_server(self._targets[name]):
                 self.remark(RemarkCode.OLD_ADMIN_CONF, [rfc3339(old.ends)])
-
-    def _await_components(self, host: Host) -> None:
-        """Wait until each file that was in use has a process again that stays up. Raises RejectedError."""
-        deadline = time.monotonic() + TIMEOUT
-        while True:
-            users = _find_components(host)
-            loaded = {user.file.name for user in users if user.age >= host.config.soak and not user.is_outdated}
-            missing = [name for name in self._section.used_files if name not in loaded]
-            if not missing:
-                return
-            if time.monotonic() > deadline:
-                raise RejectedError(f"no component of the control plane stays up with the new {', '.join(missing)}")
-            time.sleep(_POLL)
 
     def advance(self, error: Exception | None) -> None:
         code = ReasonCode.RENEWAL_FAILED if self.record.phase is Phase.PREPARE else ReasonCode.NOT_RENEWED
@@ -186,11 +168,3 @@ class RenewalWorkflow(RebootWorkflow):
         elif result.ok and self._section.old_certificates:
             return replace(result, reason="; ".join(filter(None, ("the certificates were renewed", result.reason))))
         return result
-
-
-def _find_components(host: Host) -> list[certificates.User]:
-    """Only what a static Pod uses counts. An administrator's kubectl or etcdctl does not return after a reboot."""
-    paths = (kubeadm.manifest_path(host.layout, name) for name in (*kubeadm.COMPONENTS, kubeadm.ETCD))
-    manifests = "".join(path.read_text(errors="replace") for path in paths if path.is_file())
-    files = (path for path in certificates.control_plane_files(host.layout) if f"/{path.name}" in manifests)
-    return list(certificates.find_users(host, files))

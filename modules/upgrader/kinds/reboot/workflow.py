@@ -13,6 +13,7 @@ from beehive.api.objects.remarks.text import write_message
 from beehive.api.values.limits import MAX_LOG_LINES
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.components import Components
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
@@ -110,6 +111,7 @@ class RebootWorkflow(Part):
         for host in self._targets.values():  # This raises where `is_healthy` would take the service for stopped.
             host.services.status(host.service)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
+        Components(self.attempt).note()
         for volumes in self._volumes():
             volumes.prepare()
         for name, host in self._targets.items():
@@ -164,7 +166,7 @@ class RebootWorkflow(Part):
         return [PodVolumes(self.attempt, host) for host in edgecores]
 
     def _verify(self) -> None:
-        """Require that every target that was healthy before is healthy again, and then run its hooks."""
+        """Require that the healthy targets and the control plane's components are back, and then run the hooks."""
         for name, host in self._targets.items():
             if name not in self.record.section(RebootSection).healthy_targets:
                 continue
@@ -176,6 +178,7 @@ class RebootWorkflow(Part):
                     self.record = replace(self.record, log=log)
                     raise RejectedError(f"{name} was healthy before the reboot and is not now")
                 time.sleep(_POLL)
+        Components(self.attempt).wait()
         for volumes in self._volumes():
             volumes.finish()
             volumes.verify()

@@ -11,6 +11,7 @@ import pytest
 
 from beehive.api.objects.kind_specs import Reboot
 from beehive.environment import rfc3339
+from modules.upgrader.attempt import components
 from modules.upgrader.host.execution.external import Finished
 from modules.upgrader.host.kubernetes import certificates
 from modules.upgrader.host.kubernetes.copies import _is_pair
@@ -37,6 +38,7 @@ K3S_CERTIFICATE = "var/lib/rancher/k3s/agent/client-kubelet.crt"
 @pytest.fixture(autouse=True)
 def _no_waiting(monkeypatch):
     monkeypatch.setattr(renewal, "TIMEOUT", 30)
+    monkeypatch.setattr(components, "TIMEOUT", 30)
     monkeypatch.setattr("modules.upgrader.host.files.Files.sync_all", lambda _self: None)
 
 
@@ -112,7 +114,7 @@ def test_success_needs_each_component_to_run_with_its_new_certificate(tmp_path, 
     host = control_plane(tmp_path, f"sleep 0.1; {RENEWS}")
 
     def at_boot():
-        monkeypatch.setattr(renewal, "TIMEOUT", 1 if code else 30)
+        monkeypatch.setattr(components, "TIMEOUT", 1 if code else 30)
         if after_boot != "stays":
             running.close()
         if after_boot == "restarts":
@@ -126,6 +128,29 @@ def test_success_needs_each_component_to_run_with_its_new_certificate(tmp_path, 
     assert result.code == code
 
 
+@pytest.mark.parametrize(
+    ("ran", "returns", "code"), [(True, True, ""), (True, False, "RebootFailed"), (False, False, "")]
+)
+def test_plain_reboot_waits_for_the_components_that_ran_before(tmp_path, monkeypatch, ran, returns, code):
+    monkeypatch.setattr(RenewingHost, "renews", False)
+    monkeypatch.setattr(components, "TIMEOUT", 1 if code else 30)
+    host = control_plane(tmp_path, RENEWS)
+
+    def at_boot():
+        running.close()
+        if returns:
+            running.enter_context(scheduler(tmp_path))
+
+    with contextlib.ExitStack() as running:
+        if ran:
+            running.enter_context(scheduler(tmp_path))
+        result = host.renew(at_boot)
+
+    assert result.code == code
+    assert ("kube-scheduler ran before the reboot" in result.reason) == bool(code)
+    assert not (tmp_path / "arguments").exists()
+
+
 def test_backup_that_runs_before_the_reboot_is_no_component(tmp_path, monkeypatch):
     host = control_plane(tmp_path, RENEWS)
     argv = [sys.executable, "-c", "input()", f"--cert={tmp_path}/{PKI}/etcd/healthcheck-client.crt"]
@@ -133,7 +158,7 @@ def test_backup_that_runs_before_the_reboot_is_no_component(tmp_path, monkeypatc
     with subprocess.Popen(argv, stdin=subprocess.PIPE) as etcdctl:
 
         def at_boot():
-            monkeypatch.setattr(renewal, "TIMEOUT", 1)
+            monkeypatch.setattr(components, "TIMEOUT", 1)
             etcdctl.kill()
 
         result = host.renew(at_boot)
