@@ -2,7 +2,7 @@
 
 import functools
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from modules.upgrader.attempt.hooks import AFTER_ROLLBACK, AFTER_START, BEFORE_S
 from modules.upgrader.attempt.permission import require_permission
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
 from modules.upgrader.attempt.pod_volumes import PodVolumes
+from modules.upgrader.attempt.remarks import all_remarks
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
 from modules.upgrader.presets import EDGECORE, preset_of
@@ -33,7 +34,7 @@ class RebootSection(Struct, frozen=True):
     """A reboot's part of the record."""
 
     healthy_targets: tuple[str, ...] = ()
-    """The targets that were healthy before a NodeRebootJob rebooted the host."""
+    """The targets that ran steadily before a NodeRebootJob rebooted the host."""
     prepared_targets: tuple[str, ...] = ()
     """The targets of which a NodeRebootJob has run a `beforeStop` hook with success."""
 
@@ -97,20 +98,23 @@ class RebootWorkflow(Part):
         if not self._code:
             healthy = self.record.section(RebootSection).healthy_targets
             self.remark(RemarkCode.UNVERIFIED_TARGETS, [name for name in self._targets if name not in healthy])
-            return AttemptResult("Upgrade", True, "", sanitised(write_message("", self.record.remarks)))
+            return AttemptResult(
+                "Upgrade", True, "", sanitised(write_message("", all_remarks(self.layout, self.record)))
+            )
         log = log_excerpt((*self.record.hook_log, *self.record.log))
         reason = write_message(self._reason, self.record.remarks) if self.record.remarks else self._reason
         return AttemptResult("RollBack", False, self._code, sanitised(reason), log=log)
 
     def _prepare(self) -> None:
-        """Note which targets are healthy, run the `beforeStop` hooks of all, and record the boot that is to end."""
+        """Note what works, run the `beforeStop` hooks of all targets, and record the boot that is to end."""
         if self._gives_up:
             raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
         if obstacle := reboots.obstacle(self.host):
             raise reboots.BlockedError(obstacle)
         for host in self._targets.values():  # This raises where `is_healthy` would take the service for stopped.
             host.services.status(host.service)
-        healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
+        healthy = tuple(name for name, host in self._targets.items() if host.is_healthy(()))
+        self.record = replace(self.record, ignored_probes=tuple(self._find_failing_probes(healthy)))
         Components(self.attempt).note()
         for volumes in self._volumes():
             volumes.prepare()
@@ -129,6 +133,16 @@ class RebootWorkflow(Part):
             self.record.with_section(RebootSection, healthy_targets=healthy), reboot_from=self.host.boot()
         )
         self._may_reboot = True
+
+    def _find_failing_probes(self, running: Iterable[str]) -> Iterator[str]:
+        for name in running:
+            host = self._targets[name]
+            yield from (f"{name}/{probe.name}" for probe in host.probes(host.status()) if not host.is_healthy((probe,)))
+
+    def _is_back(self, name: str, host: Host) -> bool:
+        """Return whether the target runs, and passes the probes that it has passed before the reboot."""
+        ignored = self.record.ignored_probes
+        return host.is_healthy([probe for probe in host.probes(host.status()) if f"{name}/{probe.name}" not in ignored])
 
     def _before_reboot(self) -> None:
         """Do nothing. A renewal has work between the hooks and the cloud's permission."""
@@ -172,7 +186,7 @@ class RebootWorkflow(Part):
                 continue
             config = host.config
             deadline = time.monotonic() + config.start_timeout + config.probing.timeout + config.soak
-            while not host.is_healthy():
+            while not self._is_back(name, host):
                 if time.monotonic() > deadline:
                     log = log_excerpt(host.log_tail(host.service, MAX_LOG_LINES))
                     self.record = replace(self.record, log=log)

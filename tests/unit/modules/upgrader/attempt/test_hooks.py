@@ -227,9 +227,24 @@ def test_reboot_job_runs_the_hooks_and_is_no_upgrade(tmp_path):
 
 def test_reboot_job_names_a_target_that_it_did_not_verify(tmp_path):
     host = hooked(tmp_path)
-    host.memory.serving = False
+    host.services.stop(host.service)
     result = reboot_job(host)
     assert (result.ok, result.reason) == (True, "did not verify targets that were not healthy before: edgecore")
+
+
+def test_reboot_job_names_a_probe_that_already_failed(tmp_path):
+    host = hooked(tmp_path)
+    host.memory.serving = False
+    result = reboot_job(host)
+    assert (result.ok, result.reason) == (True, "ignored probes that already failed before: edgecore/healthz")
+
+
+def test_target_with_a_failing_probe_must_still_run_after_the_reboot(tmp_path):
+    host = hooked(tmp_path)
+    host.config = replace(host.config, start_timeout=Duration(0.01))
+    host.memory.serving = False
+    host.memory.in_vain = [OLD]
+    assert reboot_job(host).code == "RebootFailed"
 
 
 def test_reboot_job_does_not_take_an_unknown_status_for_a_stopped_target(tmp_path):
