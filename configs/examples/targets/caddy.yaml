@@ -5,4 +5,4 @@ upgrader:
       database: /var/lib/caddy
       allow: [registry.example/caddy]
       probes:
-        - tcp: 127.0.0.1:80
+        - http: http://127.0.0.1:80/

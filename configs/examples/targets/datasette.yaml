@@ -7,4 +7,4 @@ upgrader:
       database: /var/lib/datasette
       allow: [registry.example/datasette]
       probes:
-        - tcp: 127.0.0.1:8001
+        - http: http://127.0.0.1:8001/

@@ -6,5 +6,5 @@ upgrader:
       database: /var/lib/etcd
       allow: [registry.example/etcd]
       probes:
-        - tcp: 127.0.0.1:2379
+        - http: http://127.0.0.1:2379/health
       companions: [/usr/local/bin/etcdctl] # added by hand

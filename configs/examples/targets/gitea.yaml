@@ -6,4 +6,4 @@ upgrader:
       database: /var/lib/gitea
       allow: [registry.example/gitea]
       probes:
-        - tcp: 127.0.0.1:3001
+        - http: http://127.0.0.1:3001/

@@ -6,4 +6,4 @@ upgrader:
       config: /etc/nginx
       allow: [registry.example/nginx]
       probes:
-        - tcp: 127.0.0.1:80
+        - http: http://127.0.0.1:80/

@@ -8,4 +8,4 @@ upgrader:
       database: /home/nodered/.node-red
       allow: [registry.example/nodered]
       probes:
-        - tcp: 127.0.0.1:1880
+        - http: http://127.0.0.1:1880/

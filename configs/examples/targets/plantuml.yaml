@@ -5,4 +5,4 @@ upgrader:
       format: any
       allow: [registry.example/plantuml]
       probes:
-        - tcp: 127.0.0.1:8080
+        - http: http://127.0.0.1:8080/

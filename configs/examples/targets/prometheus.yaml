@@ -7,4 +7,4 @@ upgrader:
       database: /var/lib/prometheus
       allow: [registry.example/prometheus]
       probes:
-        - tcp: 127.0.0.1:9090
+        - http: http://127.0.0.1:9090/

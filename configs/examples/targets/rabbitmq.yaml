@@ -11,3 +11,4 @@ upgrader:
       allow: [registry.example/rabbitmq]
       probes:
         - tcp: 127.0.0.1:4369
+        - http: http://127.0.0.1:15673/

@@ -8,4 +8,4 @@ upgrader:
       database: /var/lib/radicale
       allow: [registry.example/radicale]
       probes:
-        - tcp: 127.0.0.1:5232
+        - http: http://127.0.0.1:5232/

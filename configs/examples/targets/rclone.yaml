@@ -5,4 +5,4 @@ upgrader:
       database: /home/rclone/shared
       allow: [registry.example/rclone]
       probes:
-        - tcp: 127.0.0.1:8080
+        - http: http://127.0.0.1:8080/

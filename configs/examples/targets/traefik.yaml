@@ -7,3 +7,4 @@ upgrader:
       allow: [registry.example/traefik]
       probes:
         - tcp: 127.0.0.1:80
+        - http: http://127.0.0.1:8080/
