@@ -16,7 +16,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services import guard_unit
 from modules.upgrader.host.services.process import boot_id
-from modules.upgrader.pods import guard, sync_loop, volumes
+from modules.upgrader.pods import firewall, guard, volumes
 from modules.upgrader.pods.witness import Witness, find_witness
 from modules.upgrader.presets import EDGECORE, preset_of
 from modules.upgrader.redaction import describe_error
@@ -92,16 +92,13 @@ class PodVolumes(Part):
             self.record = self.record.with_section(PodSection, pods=pods)
 
     def start(self, start_service: Callable[[], None]) -> None:
-        """Start the target under its guard, and return once EdgeCore may load its Pods."""
+        """Start the target under its guard, and return once EdgeCore has its Pods and may connect."""
         edgecore = self._guarded
         if edgecore is not self.host:
             start_service()
         elif edgecore.has_systemd:
-            if not edgecore.status().active:  # Recovery starts a service without the units that it wants.
-                with contextlib.suppress(BeehiveError):
-                    edgecore.services.start(guard_unit.guard_of(edgecore.service))
-            start_service()
-            self._wait_for_guard(sync_loop.REVERSAL, sync_loop.MAX_SECONDS)
+            guard.start(edgecore, start_service)
+            self._wait_for_guard(firewall.ALL, guard.MAX_CLOSED)
         elif edgecore.config.service_manager != "systemd":
             guard.guard(edgecore, start_service, edgecore.config.probing.timeout)
 

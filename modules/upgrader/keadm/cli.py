@@ -186,6 +186,7 @@ def _add_guard(actions: "argparse._SubParsersAction[_Parser]") -> None:
     _add_common_flags(action)
     action.add_argument("--service", default="edgecore", metavar="NAME", help="EdgeCore's unit (default edgecore)")
     action.add_argument("--install", action="store_true", help="only add the guard to that unit")
+    action.add_argument("--prepared", action="store_true", help=argparse.SUPPRESS)
     action.set_defaults(command=guard.command)
 
 

@@ -18,6 +18,8 @@ def command(arguments: argparse.Namespace, config: Config) -> int:
     host = next(filter(guard.is_needed, hosts), None)
     if host and arguments.install:
         guard.install(host)
+    elif host and arguments.prepared:  # The unit has let the service start already.
+        guard.guard(host, lambda: None, is_prepared=True)
     elif host:
         guard.guard(host, _let_service_start)
     return EXIT_OK

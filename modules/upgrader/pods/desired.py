@@ -50,6 +50,27 @@ def read_node(database: Path) -> Node | None:
     return None
 
 
+def align_node_copies(database: Path) -> None:
+    """Store the newest copy of the Node where each version looks for it.
+
+    A kubelet without a link admits its Pods by that copy, and ends those whose selector an outdated one lacks.
+    """
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
+
+    try:
+        copies = {row: msgspec.json.decode(row, type=Node).metadata for row in _read_rows(database, "node") or ()}
+        if len({metadata.name for metadata in copies.values()}) != 1:
+            return
+        newest = max(copies, key=lambda row: int(copies[row].resource_version))
+        rows = [(f"{namespace}/node/{copies[newest].name}", newest) for namespace in ("default", "null")]
+        with contextlib.closing(sqlite3.connect(database)) as connection, connection:
+            for row in rows:
+                if not connection.execute("SELECT 1 FROM meta WHERE key = ? AND value = ?", row).fetchone():
+                    connection.execute("INSERT OR REPLACE INTO meta (key, type, value) VALUES (?, 'node', ?)", row)
+    except (sqlite3.Error, msgspec.MsgspecError, ValueError, TypeError) as error:
+        keadm_log.warning("the Node in %s cannot be brought up to date: %s", database, error)
+
+
 def read_database(database: Path, directory: Path) -> list[Pod] | None:
     """Return the Pods in EdgeCore's database. `directory` has their volumes."""
     rows = _read_rows(database, "pod")

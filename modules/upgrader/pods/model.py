@@ -215,6 +215,13 @@ class Pod(Struct, frozen=True):
         return isinstance(annotations, dict) and "kubernetes.io/config.mirror" in annotations
 
     @property
+    def is_held(self) -> bool:
+        """Whether EdgeCore keeps it from its kubelet until somebody releases it."""
+        annotations = self.metadata.annotations
+        is_marked = isinstance(annotations, dict) and annotations.get("edge.kubeedge.io/hold-upgrade") == "true"
+        return is_marked and self.status.phase == "Pending"
+
+    @property
     def is_active(self) -> bool:
         """Whether it has neither ended nor been deleted."""
         return not (self.status.is_terminal or self.metadata.deletion_timestamp)
@@ -223,6 +230,7 @@ class Pod(Struct, frozen=True):
 class NodeMetadata(Struct, frozen=True, rename="camel"):
     """A Node's `metadata`."""
 
+    name: str = ""
     labels: dict[str, str] = {}
     resource_version: str = "0"
 

@@ -6,10 +6,10 @@ teardown first deletes the volume's marker, and gives up if it cannot. So the ma
 
 import contextlib
 import os
+import shlex
 from pathlib import Path
 
 from modules.upgrader.earlier.names import HELD_VOLUMES
-from modules.upgrader.host.pathset.mounts import read_mounts
 from modules.upgrader.host.services import guard_unit
 from modules.upgrader.pods.witness import Witness
 
@@ -21,10 +21,13 @@ _MARKERS = "plugins/kubernetes.io~empty-dir"
 _RECORDS = guard_unit.STATE / "mounts"
 """Each mount is first recorded by a symlink here, and only those are removed. A boot clears both."""
 _HOLD = f"""
-mkdir -p {_RECORDS} || exit
-for pod; do
-    markers=$pod/{_MARKERS}
-    ln -sfn "$markers" "{_RECORDS}/${{pod##*/}}" && mount -o bind,ro "$markers" "$markers" || failed=1
+[ -d {_RECORDS} ] || mkdir {_RECORDS} || exit
+for pod in "$pods"/*; do
+    markers=$pod/{_MARKERS} record={_RECORDS}/${{pod##*/}}
+    [ -w "$markers" ] || continue
+    # The release would also remove a mount that somebody else has made there.
+    [ ! -L "$record" ] && grep -qF "/${{pod##*/}}/{_MARKERS} " /proc/self/mountinfo && continue
+    ln -sfn "$markers" "$record" && mount -o bind,ro "$markers" "$markers" || failed=1
 done
 exit ${{failed:-0}}
 """
@@ -40,17 +43,18 @@ exit ${{failed:-0}}
 """
 
 
+def hold_script(directory: Path) -> str:
+    """Return the script that protects the volumes of the Pods in this directory. Raises OSError."""
+    return guard_unit.reversible(REVERSAL, f"pods={shlex.quote(str(directory.resolve()))}{_HOLD}", _RELEASE)
+
+
 def hold(directory: Path) -> str | None:
-    """Protect the volumes of the Pods in this directory. Return why an emptyDir is left without protection.
+    """Protect those volumes, and return why an emptyDir is left without protection.
 
     The caller must be in the host's mount namespace. Raises OSError.
     """
-    guard_unit.leave_reversal(REVERSAL, _RELEASE)
     exposed = list(filter(_is_writable, sorted(directory.resolve().glob("*"))))
-    mounts = read_mounts(Path("/proc/self"))
-    # The release would also remove a mount that somebody else has made there.
-    free = [pod for pod in exposed if str(pod / _MARKERS) not in mounts or pod.name in _held()]
-    problem = guard_unit.run_script("-c", _HOLD, "sh", *map(str, free))
+    problem = guard_unit.run_script("-c", hold_script(directory))
     at_risk = [pod for pod in exposed if _is_writable(pod) and has_empty_dir(pod)]
     return (problem or f"{at_risk[0] / _MARKERS} is still writable") if at_risk else None
 
@@ -79,7 +83,7 @@ def are_loaded(edgecore: Witness) -> bool:
     assigned = edgecore.desired().assigned
     if assigned is None:
         return bool(loaded)
-    wanted = {pod.metadata.uid for pod in assigned if not pod.metadata.deletion_timestamp}
+    wanted = {pod.metadata.uid for pod in assigned if not (pod.metadata.deletion_timestamp or pod.is_held)}
     return _held() & wanted <= loaded
 
 

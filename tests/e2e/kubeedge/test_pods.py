@@ -30,10 +30,6 @@ if grep -qa gitVersion={NEW} /usr/local/bin/edgecore; then node=edge-0; else nod
 LC_ALL=C sed -i 's/"nodeName":"edge-."/"nodeName":"'$node'"/g' /var/lib/kubeedge/edgecore.db
 """
 """Makes the new version, and only that one, skip the Pods in its database, which still call themselves Running."""
-PAUSE_RUNTIME = """journalctl -fn0 -u edgecore | grep --line-buffered 'Started kubelet' | while read -r line; do
-    kill -STOP $1; sleep 4; kill -CONT $1
-done
-"""
 
 
 @pytest.fixture(scope="module")
@@ -63,16 +59,8 @@ def shop(cluster, edge):
     return pod
 
 
-@contextlib.contextmanager
 def under_load(edge, load):
-    if load == "idle":
-        yield
-        return
-    edge.type(f"systemd-run --unit=load sh -c 'for n in $(seq {os.cpu_count()}); do yes > /dev/null & done; wait'")
-    try:
-        yield
-    finally:
-        edge.type("systemctl stop load")
+    return kubeedge.busy(edge) if load == "busy" else contextlib.nullcontext()
 
 
 def finished_entry(cluster, kind, name):
@@ -232,21 +220,10 @@ def test_edgecore_that_could_not_start_again_is_not_stopped(cluster, beehive, ed
     shop.require_working()
 
 
-@contextlib.contextmanager
-def slow_runtime(edge):
-    """Pause containerd whenever EdgeCore's kubelet starts, so that housekeeping is due before the Pods are read."""
-    edge.write("/root/pause", PAUSE_RUNTIME)
-    edge.type(f"systemd-run --unit=pause bash /root/pause {edge.main_pid('containerd')}")
-    try:
-        yield
-    finally:
-        edge.type("systemctl stop pause; systemctl kill --signal=CONT containerd")
-
-
 def test_containers_keep_running_while_edgecore_starts_slowly(cluster, beehive, edge, shop):
     server = edge.type("pgrep -of 'httpd -p 808[0]'")
 
-    with slow_runtime(edge):
+    with kubeedge.slow_runtime(edge, seconds=4):
         for number in range(CASES):
             entry = configure(cluster, beehive, f"slow-{number}", f"modules.edgeHub.projectID=slow-{number}")
 

@@ -5,12 +5,13 @@
 """
 
 import base64
+import contextlib
 import json
 import os
 import re
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 
@@ -21,6 +22,10 @@ from tests.support.servers.shipped import edge_file
 
 OLD, NEW = "v1.22.2", "v1.23.1"
 _BEEHIVE = (sys.executable, "-m", "beehive_cli")
+_PAUSE_RUNTIME = """journalctl -fn0 -u edgecore | grep --line-buffered 'Started kubelet' | while read -r line; do
+    kill -STOP $1; sleep $2; kill -CONT $1
+done
+"""
 
 
 def program(version: str, name: str) -> Path:
@@ -34,6 +39,27 @@ def publish(cluster: Cluster, version: str) -> None:
     """Publish KubeEdge's installation image under its usual name: a base, then one layer for each program."""
     programs = [{f"/usr/local/bin/{name}": program(version, name)} for name in ("edgecore", "keadm")]
     cluster.registry.push(f"kubeedge/installation-package:{version}", [cluster.busybox(), *programs], SLEEP)
+
+
+@contextlib.contextmanager
+def busy(node: Node) -> Iterator[None]:
+    """Keep all processors busy."""
+    node.type(f"systemd-run --unit=load sh -c 'for n in $(seq {os.cpu_count()}); do yes > /dev/null & done; wait'")
+    try:
+        yield
+    finally:
+        node.type("systemctl stop load")
+
+
+@contextlib.contextmanager
+def slow_runtime(node: Node, seconds: float = 2.5) -> Iterator[None]:
+    """Pause containerd whenever EdgeCore's kubelet starts, so that housekeeping is due before the Pods are read."""
+    node.write("/root/pause", _PAUSE_RUNTIME)
+    node.type(f"systemd-run --unit=pause bash /root/pause {node.main_pid('containerd')} {seconds}")
+    try:
+        yield
+    finally:
+        node.type("systemctl stop pause; systemctl kill --signal=CONT containerd")
 
 
 class CloudCore:

@@ -6,7 +6,7 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.node import Node
 from tests.support.tools.waiting import wait_until
 
-_IMAGE = "registry.example/shop:v1"
+IMAGE = "registry.example/shop:v1"
 _SCRIPT = """
 trap exit TERM
 [ -e /data/first ] || busybox cat /proc/sys/kernel/random/uuid > /data/first
@@ -41,7 +41,7 @@ class Shop:
         ]
         mounts = [{"name": volume["name"], "mountPath": f"/{volume['name']}"} for volume in volumes]
         containers = [
-            {"name": "till", "image": _IMAGE, "volumeMounts": mounts, "resources": {"requests": {"cpu": "500m"}}}
+            {"name": "till", "image": IMAGE, "volumeMounts": mounts, "resources": {"requests": {"cpu": "500m"}}}
         ]
         spec = {"nodeName": self._node.name, "hostNetwork": True, "containers": containers, "volumes": volumes}
         self._apply("Pod", spec=spec | fields)

@@ -5,10 +5,17 @@ EdgeCore's backups. Jobs do not update Beehive's other units, so this one is wri
 
 Before the guard changes anything, it leaves a script in `STATE` that reverses the change. systemd runs those scripts
 when the guard ends in any way, so they need neither the agent nor the release that wrote them.
+
+The guard loads between EdgeCore's stop and its start. keadm saves that time: it prepares a script that the unit runs
+instead, and the guard loads once keadm has released its lock, or has held it for a few seconds.
 """
 
 import contextlib
+import fcntl
+import os
+import shlex
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 from beehive.files import read_text
@@ -22,6 +29,11 @@ STATE = Path("/run/beehive-guard")
 COMMAND = ("/usr/local/bin/beehive", "keadm", "guard", "edge")
 _UNITS = "etc/systemd/system"
 _SCRIPT_TIMEOUT = 60.0
+HEAD_START = 5
+"""The seconds for which the guard leaves a prepared start to keadm."""
+_PREPARED = STATE / "prepared"
+_IS_PREPARED = f"[ -e {_PREPARED} ] && {{ flock -n {STATE} true; [ $$? = 1 ]; }}"
+_GUARD = f"{' '.join(COMMAND)} --service %i"
 _TEXT = f"""\
 # Written by Beehive. A target's `podProbe: false` turns it off.
 [Unit]
@@ -35,8 +47,10 @@ StartLimitIntervalSec=0
 [Service]
 Type=forking
 # A release before 0.9.0 lacks this command. The unit then does nothing.
-ExecStart=-{" ".join(COMMAND)} --service %i
-ExecStopPost=/bin/sh -c 'for script in {STATE}/*.sh; do [ ! -e "$$script" ] || /bin/sh "$$script"; done'
+ExecStart=-/bin/sh -c '{_IS_PREPARED} && /bin/sh {_PREPARED} || exec {_GUARD}; \\
+    {{ flock -w {HEAD_START} {STATE} true; exec {_GUARD} --prepared; }} &'
+ExecStopPost=/bin/sh -c '{_IS_PREPARED} || \\
+    for script in {STATE}/*.sh; do [ ! -e "$$script" ] || /bin/sh "$$script"; done'
 # A slow host needs long to load the program while it boots. EdgeCore starts unguarded after this time.
 TimeoutStartSec=5min
 TimeoutStopSec=30
@@ -93,10 +107,28 @@ def remove(files: Files, root: Path) -> None:
     files.remove_tree(root / STATE.relative_to("/"))
 
 
-def leave_reversal(name: str, script: str) -> None:
-    """Leave a script that reverses a change. It is deleted once it has succeeded. Raises OSError."""
+def reversible(name: str, change: str, reversal: str) -> str:
+    """Return a script that leaves the reversal under this name, and makes the change. A reversal deletes itself."""
+    text = shlex.quote(f'({reversal}) && rm -f "$0"')
+    return f"{{ [ -d {STATE} ] || mkdir -m 700 {STATE}; }} && printf '%s\\n' {text} >{STATE}/{name}.sh && ({change})"
+
+
+def reversing(name: str) -> str:
+    """Return a script that runs the pending reversals of this name."""
+    return f'for script in {STATE}/{name}.sh; do [ ! -e "$script" ] || /bin/sh "$script"; done'
+
+
+@contextlib.contextmanager
+def prepared(script: str) -> Iterator[None]:
+    """Have the unit's next start run this script instead of loading the guard. Raises OSError."""
     STATE.mkdir(mode=0o700, exist_ok=True)
-    Files().replace(STATE / f"{name}.sh", f'({script}) && rm "$0"\n'.encode())
+    with contextlib.ExitStack() as stack:
+        lock = os.open(STATE, os.O_RDONLY)
+        stack.callback(os.close, lock)
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        stack.callback(_PREPARED.unlink, missing_ok=True)
+        Files().replace(_PREPARED, f'rm "$0" && {script}\n'.encode())
+        yield
 
 
 def pending_reversals(name: str = "*") -> list[Path]:
@@ -106,7 +138,8 @@ def pending_reversals(name: str = "*") -> list[Path]:
 
 def reverse(name: str = "*") -> list[str]:
     """Run the pending scripts, and return why some have failed."""
-    return list(filter(None, (run_script(str(script)) for script in pending_reversals(name))))
+    problems = ((script, run_script(str(script))) for script in pending_reversals(name))
+    return [problem for script, problem in problems if problem and script.exists()]
 
 
 def run_script(*arguments: str) -> str | None:

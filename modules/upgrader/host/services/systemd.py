@@ -533,6 +533,15 @@ def _journal(lines: int, which: Sequence[str]) -> list[str]:
     """Return the last matching journal lines, oldest first, after asking journald to flush pending messages."""
     with contextlib.suppress(UnavailableError):
         _run(("journalctl", "--sync"), _COMMAND_TIMEOUT)
+    return _read_journal(lines, which)
+
+
+def log_so_far(run: str, lines: int) -> list[str]:
+    """Return what the journal has of this run, without waiting for journald. It is not redacted, so never show it."""
+    return _read_journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",))
+
+
+def _read_journal(lines: int, which: Sequence[str]) -> list[str]:
     text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _COMMAND_TIMEOUT)
     return text.splitlines()[-lines:]
 

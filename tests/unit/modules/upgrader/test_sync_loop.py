@@ -1,6 +1,7 @@
 """How long a starting EdgeCore is kept from loading its Pods, in virtual time. The kubeedge tier has the real one."""
 
 import math
+import os
 
 import pytest
 
@@ -35,7 +36,7 @@ class StartingEdgeCore:
 
 def seconds_waited(edgecore, monkeypatch):
     monkeypatch.setattr(sync_loop, "time", edgecore)
-    edgecore.was_watched = sync_loop.wait_for_sync_loop(edgecore)
+    edgecore.was_watched = sync_loop.wait_for_sync_loop(edgecore, 7, 0)
     return edgecore.now
 
 
@@ -56,3 +57,54 @@ def test_log_that_goes_elsewhere_ends_the_wait_after_ten_seconds(lines, monkeypa
 
     assert seconds_waited(edgecore, monkeypatch) == 10
     assert not edgecore.was_watched
+
+
+class StartingKubelet:
+    """Its loop begins at 3 s, in a time zone that is 5 h 45 min ahead. The journal has each line `lag` seconds late."""
+
+    def __init__(self, checked_at, listed_at, lag=0.0):
+        self.now = 0
+        self.lag = lag
+        self.listed_at = listed_at
+        self.runs_at = next((time for time in SLEEPS_AT if time >= max(checked_at, listed_at)), math.inf)
+        self.log = [(3.0, "Starting kubelet main sync loop"), (checked_at, "Starting Kubelet Plugin Manager")]
+        for time in SLEEPS_AT:
+            if time < self.runs_at:
+                self.log.append((time, "Skipping pod synchronization" + (" PLEG" if time < listed_at else "")))
+
+    def monotonic(self):
+        return self.now
+
+    time = monotonic
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+    def log_so_far(self, _run, _lines):
+        seen = sorted((line for line in self.log if line[0] + self.lag <= self.now), key=lambda line: line[0])
+        return [f"I0104 05:45:{time:09.6f} 7 kubelet.go:1] {text}" for time, text in seen]
+
+    def ask(self, _port, _request):
+        return b"\nkubelet_pleg_last_seen_seconds %d" % (self.now >= self.listed_at) if self.now > 2.9 else None
+
+    def is_proved(self, monkeypatch):
+        monkeypatch.setattr(sync_loop, "time", self)
+        monkeypatch.setattr(sync_loop, "systemd", self)
+        monkeypatch.setattr(sync_loop, "_ask", self.ask)
+        return sync_loop.wait_for_proof(Status(pid=os.getpid()), 10350)
+
+
+@pytest.mark.parametrize("times", [(3.05, 3.02), (3.02, 3.05), (3.15, 3.02), (3.02, 3.5), (3.6, 3.6)])
+def test_ready_kubelet_gets_its_pods_when_its_loop_wakes(times, monkeypatch):
+    kubelet = StartingKubelet(*times)
+
+    assert kubelet.is_proved(monkeypatch)
+    assert kubelet.now == pytest.approx(kubelet.runs_at, abs=0.001)
+
+
+@pytest.mark.parametrize("lag", [0, 0.3, 3])
+@pytest.mark.parametrize("times", [(5.5, 3.02), (3.02, 5.5), (3.8, 3.8), (3.02, 99), (99, 3.02)])
+def test_slow_runtime_is_no_proof_however_late_the_journal_is(times, lag, monkeypatch):
+    kubelet = StartingKubelet(*times, lag)
+
+    assert not kubelet.is_proved(monkeypatch) or (lag and kubelet.runs_at < 5)

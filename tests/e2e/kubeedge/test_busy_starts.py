@@ -1,0 +1,135 @@
+"""A real EdgeCore is restarted while other Pods are created and deleted every second.
+
+`BEEHIVE_CASES` is the number of restarts under each condition. Every fourth is made by keadm, and the rest by hand.
+"""
+
+import contextlib
+import itertools
+import os
+import threading
+
+import pytest
+
+from tests.support.cluster import kubeedge
+from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
+from tests.support.cluster.network import GATEWAY
+from tests.support.cluster.shop import IMAGE, Shop
+from tests.support.tools.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(3600)
+CASES = int(os.environ.get("BEEHIVE_CASES", "40"))
+SERVER = "pgrep -of 'httpd -p 808[0]' || true"
+CONDITIONS = {"idle": lambda _: contextlib.nullcontext(), "busy": kubeedge.busy, "paused": kubeedge.slow_runtime}
+BY_KEADM = (f"beehive keadm upgrade edge --force --toVersion {NEW}", "beehive keadm rollback edge")
+
+
+@pytest.fixture(scope="module")
+def edge(cluster):
+    node = cluster.add_node("edge-7")
+    cloudcore = CloudCore(cluster)
+    for version in (OLD, NEW):
+        kubeedge.publish(cluster, version)
+    cloudcore.join(node, OLD)
+    cluster.wait_for_node(node.name, OLD)
+    node.write("/etc/beehive/edge.yaml.d/quick.yaml", "upgrader: {targets: {edgecore: {soak: 1s}}}")
+    BeehiveCloud(cluster).install_agent(node)
+    return node
+
+
+@pytest.fixture(scope="module")
+def shop(cluster, edge):
+    pod = Shop(cluster, edge)
+    pod.recreate()
+    return pod
+
+
+@pytest.fixture(scope="module")
+def by_keadm():
+    return itertools.cycle(BY_KEADM)
+
+
+@contextlib.contextmanager
+def coming_and_going(cluster, edge):
+    """Create a Pod each second, and delete it three seconds later. To spare the machine, most wait for a volume."""
+    has_ended = threading.Event()
+    container = {"name": "idle", "image": IMAGE, "command": ["sh", "-c", "trap exit TERM; sleep 99 & wait"]}
+    spec = {"nodeName": edge.name, "hostNetwork": True, "terminationGracePeriodSeconds": 1, "containers": [container]}
+    mounting = container | {"volumeMounts": [{"name": "absent", "mountPath": "/absent"}]}
+    waiting = spec | {"containers": [mounting], "volumes": [{"name": "absent", "configMap": {"name": "absent"}}]}
+
+    def churn():
+        for number in itertools.count():
+            metadata = {"name": f"guest-{number}", "labels": {"app": "guest"}}
+            own = waiting if number % 5 else spec
+            cluster.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": own})
+            cluster.api.kubectl("delete", "pod", f"guest-{number - 3}", "--ignore-not-found", "--force")
+            if has_ended.wait(0.8):
+                return
+
+    thread = threading.Thread(target=churn)
+    thread.start()
+    try:
+        yield
+        assert thread.is_alive()
+    finally:
+        has_ended.set()
+        thread.join()
+        cluster.api.kubectl("delete", "pod", "--selector=app=guest", "--force")
+
+
+def log_of_run(edge):
+    return edge.type("journalctl -o cat _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID edgecore)")
+
+
+def wait_for_guard(edge):
+    wait_until(
+        lambda: "inactive" in edge.type("systemctl is-active beehive-guard@edgecore || true"), "it ends", 200, pause=0.5
+    )
+    wait_until(lambda: "connect to cloud access successful" in log_of_run(edge), "EdgeCore connects", 90, pause=0.5)
+
+
+@pytest.mark.parametrize("condition", CONDITIONS)
+def test_no_container_is_killed_and_no_volume_lost(cluster, edge, shop, by_keadm, condition, record_property):
+    harmed = []
+    with coming_and_going(cluster, edge), CONDITIONS[condition](edge):
+        for number in range(CASES):
+            server = edge.type(SERVER)
+            edge.type(next(by_keadm) if number % 4 == 3 else "systemctl restart edgecore")
+            wait_for_guard(edge)
+            if edge.type(SERVER) != server or not shop.has_its_files():
+                harmed.append(number)
+                shop.recreate()
+
+    record_property("count", f"{condition}: harmed in {len(harmed)} of {CASES} starts; load {os.getloadavg()}")
+    assert harmed == []
+    assert "beehive" not in edge.type("iptables -S; ip6tables -S")
+    shop.require_working()
+
+
+def test_only_edgecore_is_kept_from_cloudcore_until_it_has_its_pods(edge, shop):
+    edge.type("systemctl stop edgecore; systemctl kill --kill-whom=main --signal=STOP containerd")
+    try:
+        edge.type("systemctl start edgecore")
+        wait_until(lambda: "--path" in edge.type("iptables -S"), "the rule names EdgeCore's cgroup", 60)
+        edge.type(f"timeout 60 bash -c 'exec 3<>/dev/tcp/{GATEWAY}/10000'")
+        assert "--path" in edge.type("iptables -S")
+    finally:
+        edge.type("systemctl kill --kill-whom=main --signal=CONT containerd")
+    wait_for_guard(edge)
+
+    log = log_of_run(edge)
+    assert log.index("Start sync pod") < log.index("connect to cloud access successful")
+    shop.require_working()
+
+
+def test_pod_that_selects_a_new_label_is_admitted_by_the_other_version_without_its_link(cluster, edge, shop, by_keadm):
+    for label in ("first", "second"):
+        cluster.api.kubectl("label", "node", edge.name, f"{label}=yes")
+        edge.type("systemctl restart edgecore")  # It stores the Node when it connects.
+        wait_for_guard(edge)
+        wait_until(lambda: "Successfully registered node" in log_of_run(edge), "EdgeCore has the label", 90)
+        shop.recreate(nodeSelector={label: "yes"})
+
+        edge.type(next(by_keadm))
+
+        shop.require_working()
