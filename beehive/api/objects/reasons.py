@@ -234,8 +234,8 @@ class ReasonCode(StrEnum):
     TEMPORARY_FAILURE = (
         "TemporaryFailure",
         SKIPPED,
-        "In a rollout's job, a check on the host met a fault that may pass, such as a registry that does not answer or "
-        "a high load. Nothing was changed.",
+        "In a rollout's job, the host's check met a fault that may pass, such as a registry that does not answer or "
+        "a high load. Nothing was changed. Or it has rolled back for lack of a link that the old version lacks too.",
         "No action is needed, because the rollout tries the node again. If it lasts, fix what the message names.",
     )
     WAITING_CONFIRMATION_FAILED = (

@@ -28,7 +28,7 @@ _TEMPORARY = (
     ReasonCode.NEWER,
     ReasonCode.NO_SUCH_TARGET,
 )
-"""The results before which the host was not changed, and whose cause may end without a word to the rollout."""
+"""The results after which the host is as it was, and whose cause may end without a word to the rollout."""
 _UNDECIDED = (ReasonCode.TIMED_OUT, ReasonCode.NODE_UNHEALTHY)
 """The failures that a job also records for a host that has only lost its power or its link."""
 _FIRST_DELAY = 60.0

@@ -19,6 +19,7 @@ from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.kind import ABORTED, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.request import load_request
+from modules.upgrader.host.health.cloud_link import starts_only_with_link
 from modules.upgrader.host.health.obstacles import independent, note_unchecked
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
@@ -105,6 +106,10 @@ class StepRunner:
         """Return for how long the verification may wait for the cloud."""
         host = self._host
         is_verified = row_for(host.layout, self._task.spec.work).scope != "machine"
+        if is_verified and starts_only_with_link(
+            host
+        ):  # Both starts may use up their time, which the job's covers once.
+            return lost_link.MAX_WAIT + self._task.spec.timeout_seconds + host.config.start_timeout
         needs_cloud = is_verified and not all(probe.is_local for probe in host.probes(host.status()))
         return lost_link.MAX_WAIT + host.config.probing.timeout if needs_cloud else 0.0
 

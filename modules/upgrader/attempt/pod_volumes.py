@@ -115,8 +115,20 @@ class PodVolumes(Part):
             self._wait_for_guard("*", edgecore.config.probing.timeout)
             if (report := guard.read_report()) and not report.has_log:
                 self.add_remarks(RemarkCode.START_NOT_WATCHED.of())
-        for code, names in self._find_harmed().items():
+        harmed = self._find_harmed()
+        harmed[RemarkCode.VOLUMES_EMPTIED] += self._find_renewed()
+        for code, names in harmed.items():
             self.remark(code, names)
+
+    def _find_renewed(self) -> list[str]:
+        """Return the static Pods that had an emptyDir, and now have another UID. Only theirs has no hyphen."""
+        before = self.record.section(PodSection).pods
+        static = {uid: pod.name for uid, pod in before.items() if "-" not in uid and volumes.EMPTY_DIR in pod.volumes}
+        with contextlib.suppress(UnavailableError):
+            running = self._edgecore.running().values() if static and self._edgecore else ()
+            uids = {f"Pod {pod.name}": pod.uid for pod in running if pod.is_static}
+            return [name for uid, name in static.items() if uids.get(name, uid) != uid]
+        return []
 
     def _wait_for_guard(self, reversal: str, seconds: float) -> None:
         """Wait until the guard has reversed this change, while EdgeCore runs."""

@@ -25,6 +25,10 @@ ON_PROCESSES = (
     RemarkCode.RESTART_UNCHECKED,
     RemarkCode.START_UNCHECKED,
     RemarkCode.START_NOT_WATCHED,
+    RemarkCode.PODS_GONE,
+    RemarkCode.PODS_MAY_BE_EVICTED,
+    RemarkCode.STILL_CUT_OFF,
+    RemarkCode.LINK_DOWN,
 )
 """The remarks on what an attempt has killed or harmed, and on what it has left running."""
 ON_SETTINGS = (

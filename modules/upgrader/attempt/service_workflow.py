@@ -28,7 +28,7 @@ from modules.upgrader.attempt.hooks import (
     HookError,
     HookRunner,
 )
-from modules.upgrader.attempt.lost_link import Link
+from modules.upgrader.attempt.lost_link import Link, start_with_link
 from modules.upgrader.attempt.observations import HostObservations
 from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.permission import NoPermissionError, require_permission
@@ -47,6 +47,7 @@ from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.boot_order import order_recovery, remove_cycles
 from modules.upgrader.host.services.process import boot_id, uptime
 from modules.upgrader.host.system import reboots
+from modules.upgrader.pods import obstacles
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
@@ -208,6 +209,7 @@ class ServiceWorkflow(Part):
         """
         repair = ""
         self._volumes.finish()
+        Link(self.attempt).name_evicted()
         self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
             repair = self.verifier.repair_command()
@@ -284,6 +286,7 @@ class ServiceWorkflow(Part):
             self._before_repair()
         else:
             self._check_uninhibited()
+            self._check_obstacles()
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
         self._stopping.note_healthy_run()
@@ -316,6 +319,14 @@ class ServiceWorkflow(Part):
         inhibitor = reboots.inhibitor(self.host)
         if inhibitor and reboots.is_wanted(self.host):
             raise reboots.BlockedError(inhibitor)
+
+    def _check_obstacles(self) -> None:
+        """Raise BlockedError or RejectedError if Pods would lose their data, and nothing has been touched yet."""
+        if self.plan.is_rollback or self._takes_back or self.record.starts > 1 or self.record.boots:
+            return
+        obstacles.check_held(self.host)
+        if self.plan.changes_program:
+            obstacles.check_static(self.host, self.plan.from_version, self.plan.to_version)
 
     def _stop(self) -> None:
         """Stop the service, and record when the downtime began.
@@ -392,13 +403,13 @@ class ServiceWorkflow(Part):
         if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
             self._stopping.begin_release()
-            self._volumes.start(partial(services.restart, service))
+            start_with_link(self.attempt, partial(self._volumes.start, partial(services.restart, service)))
             return
         # A running service must restart if it runs a replaced program, or if its sockets have to be opened first.
         if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
             self._stop_service()
             self.attempt.save()
-        self._volumes.start(partial(self._related.start, service))
+        start_with_link(self.attempt, partial(self._volumes.start, partial(self._related.start, service)))
 
     def _reboot_if_needed(self) -> None:
         """Reboot at most once on the way forward, and at most once on the way back."""

@@ -16,6 +16,7 @@ from modules.upgrader.attempt.lost_link import Link, LinkWait
 from modules.upgrader.attempt.passed_probes import PassedProbes
 from modules.upgrader.attempt.pod_probe import PodProbe
 from modules.upgrader.attempt.waiting import waiting
+from modules.upgrader.host.health.cloud_link import starts_only_with_link
 from modules.upgrader.host.health.probes import CONNECTED, LEASE, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
@@ -28,7 +29,6 @@ _EXIT_TIMEOUT = 3.0
 """Seconds to wait for a stopping service, in order to report how it has ended."""
 _MAX_RESTARTS = 2
 """How often a requested restart may begin the verification again."""
-_STILL_CUT_OFF = "; CloudCore was unreachable after the rollback too"
 
 
 class _ProbeError(RejectedError):
@@ -156,6 +156,7 @@ def verify_change(
             verify(attempt.host, version, probes, on_active, sharing, _Observers(Downtime(attempt).note, link))
         except _ProbeError as error:
             if not error.probe.is_local and (outage := link.find_outage()):
+                link.note_failure()
                 raise RejectedError(f"{version} did not pass probe {error.probe.name}: {outage}") from error
             raise
 
@@ -167,21 +168,21 @@ def verify_previous(
     on_active: Callable[[], None],
     sharing: Sequence[Service] = (),
 ) -> None:
-    """Verify what ran just before the attempt. EdgeCore need not reach a CloudCore that keadm cannot reach."""
+    """Verify what ran just before the attempt. It need not pass the probes that need a link which keadm lacks too."""
     host = attempt.host
     link = Link(attempt)
     observers = _Observers(Downtime(attempt).note)
-    # A link that returns during the verification may leave EdgeCore no time to reconnect.
-    was_cut_off = any(probe.kind == LEASE for probe in probes) and link.find_outage()
+    need_link = {probe for probe in probes if probe.kind == LEASE or starts_only_with_link(host)}
+    # A link that returns during the verification may leave the program no time to reconnect.
+    was_cut_off = need_link and link.find_outage()
     try:
         verify(host, version, probes, on_active, sharing, observers)
     except _ProbeError as error:
-        if error.probe.kind != LEASE or not (was_cut_off or link.find_outage()):
+        if error.probe not in need_link or not (was_cut_off or link.find_outage()):
             raise
-        keadm_log.warning("%s, and CloudCore is unreachable; only the other probes count", error.reason)
-        verify(host, version, [probe for probe in probes if probe.is_local], on_active, sharing, observers)
-        reason = attempt.record.reason.removesuffix(_STILL_CUT_OFF) + _STILL_CUT_OFF
-        attempt.record = replace(attempt.record, reason=reason)
+        keadm_log.warning("%s, and the cloud is unreachable; only the other probes count", error.reason)
+        verify(host, version, [probe for probe in probes if probe not in need_link], on_active, sharing, observers)
+        link.note_still_cut_off()
 
 
 def verify_repair(attempt: Attempt, version: str) -> None:

@@ -40,10 +40,12 @@ def demand_of(desired: Desired) -> dict[str, float]:
 
 def _request(pod: Pod, resource: str) -> float:
     """An init container runs alone, except for the sidecars that precede it."""
+    statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
+    allocated = {status.name: status.allocated or {} for status in statuses}
 
     def of(container: ContainerSpec) -> float:
         limits, requests = (setting(container.resources, section, {}) for section in ("limits", "requests"))
-        return amount((limits | requests).get(resource))
+        return amount((limits | requests | allocated.get(container.name, {})).get(resource))
 
     sidecars = peak = 0.0
     for container in pod.spec.init_containers:

@@ -75,6 +75,19 @@ class ContainerProbe(Struct, frozen=True, rename="camel"):
     failure_threshold: int = 3
 
 
+class ExitCodes(Struct, frozen=True):
+    """The condition of a `RestartRule`."""
+
+    operator: str = "In"
+    values: tuple[int, ...] = ()
+
+
+class RestartRule(Struct, frozen=True, rename="camel"):
+    """An entry of a container's `restartPolicyRules`. Every action restarts it."""
+
+    exit_codes: ExitCodes = ExitCodes()
+
+
 class ContainerSpec(Struct, frozen=True, rename="camel"):
     """An entry of `containers` or `initContainers`."""
 
@@ -82,6 +95,7 @@ class ContainerSpec(Struct, frozen=True, rename="camel"):
     image: str = ""
     image_pull_policy: str = ""
     restart_policy: str | None = None
+    restart_policy_rules: tuple[RestartRule, ...] | None = None
     liveness_probe: object = None
     startup_probe: ContainerProbe | None = None
     readiness_probe: ContainerProbe | None = None
@@ -112,6 +126,16 @@ class Affinity(Struct, frozen=True, rename="camel"):
     node_affinity: NodeAffinity = NodeAffinity()
 
 
+class Toleration(Struct, frozen=True, rename="camel"):
+    """An entry of a Pod's `tolerations`."""
+
+    key: str = ""
+    operator: str = ""
+    value: str = ""
+    effect: str = ""
+    toleration_seconds: int | None = None
+
+
 class Spec(Struct, frozen=True, rename="camel"):
     """A Pod's `spec`."""
 
@@ -123,6 +147,27 @@ class Spec(Struct, frozen=True, rename="camel"):
     active_deadline_seconds: int | None = None
     overhead: dict[str, object] | None = None
     volumes: tuple[object, ...] | None = None
+    tolerations: tuple[Toleration, ...] | None = None
+
+    @property
+    def is_endless(self) -> bool:
+        """Whether the Pod never finishes, because one of its containers is always restarted."""
+        policies = [container.restart_policy or self.restart_policy for container in self.containers]
+        return "Always" in (policies or [self.restart_policy])
+
+    def restarts(self, container: ContainerSpec, exit_code: int) -> bool:
+        """Return whether the kubelet restarts the container. Its rules outrank its policy, and that the Pod's."""
+        conditions = (rule.exit_codes for rule in container.restart_policy_rules or ())
+        if any((exit_code in codes.values) == (codes.operator == "In") for codes in conditions):
+            return True
+        policy = container.restart_policy or self.restart_policy
+        return policy != "Never" and (policy != "OnFailure" or exit_code != 0)
+
+    @property
+    def has_empty_dir(self) -> bool:
+        """A volume that names no source is an emptyDir too."""
+        volumes = (volume for volume in self.volumes or () if isinstance(volume, dict))
+        return any("emptyDir" in volume or volume.keys() == {"name"} for volume in volumes)
 
     @property
     def limited_resources(self) -> set[str]:
@@ -142,12 +187,15 @@ class Spec(Struct, frozen=True, rename="camel"):
         return {container.name: container for container in (*self.containers, *sidecars)}
 
 
-class ContainerStatus(Struct, frozen=True, rename={"id": "containerID"}):
+class ContainerStatus(Struct, frozen=True, rename={"id": "containerID", "allocated": "allocatedResources"}):
     """An entry of `containerStatuses` or `initContainerStatuses`."""
 
     id: str = ""
+    name: str = ""
     ready: bool = False
     state: object = None
+    allocated: dict[str, object] | None = None
+    """What the kubelet has granted, and admits the Pod by. The spec asks for more while a resize waits for room."""
 
 
 class Condition(Struct, frozen=True):

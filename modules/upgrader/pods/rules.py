@@ -143,7 +143,7 @@ def follow(
 def _was_interrupted(disturbance: Disturbance, desired: Desired) -> bool:
     """Return whether a Pod that was meant to keep running has ended, and not by the fault of the change."""
     wanted = desired.find(disturbance.pod)
-    return disturbance.state in (State.ENDED, State.LOST) and (wanted is None or wanted.spec.restart_policy == "Always")
+    return disturbance.state in (State.ENDED, State.LOST) and (wanted is None or wanted.spec.is_endless)
 
 
 def find_successors(pods: Iterable[RuntimePod], desired: Desired, baseline: Baseline) -> dict[str, RuntimePod]:
@@ -186,15 +186,14 @@ def has_ended(pod: RuntimePod, scene: Scene) -> bool:
     if wanted is None:
         return scene.desired.is_known(pod)
     containers = scene.running[pod.key].containers if pod.key in scene.running else {}
-    finished = [_has_finished(containers.get(spec.name), wanted) for spec in wanted.spec.containers]
+    finished = [_has_finished(containers.get(spec.name), spec, wanted) for spec in wanted.spec.containers]
     return not wanted.is_active or (bool(finished) and all(finished))
 
 
-def _has_finished(container: Container | None, wanted: Pod) -> bool:
+def _has_finished(container: Container | None, spec: ContainerSpec, wanted: Pod) -> bool:
     if container is None or container.exit_code is None:
         return False
-    policy = wanted.spec.restart_policy
-    return policy == "Never" or (policy == "OnFailure" and container.exit_code == 0)
+    return not wanted.spec.restarts(spec, container.exit_code)
 
 
 def _judge_end(pod: RuntimePod, wanted: Pod | None, scene: Scene, baseline: Baseline, terms: Terms) -> State | None:
@@ -211,7 +210,7 @@ def _judge_end(pod: RuntimePod, wanted: Pod | None, scene: Scene, baseline: Base
         return State.ENDED
     status = wanted.status
     has_failed = status.phase == "Failed" or status.disruption is not None or pod.key in baseline.misplaced
-    return State.LOST if has_failed or wanted.spec.restart_policy == "Always" else State.ENDED
+    return State.LOST if has_failed or wanted.spec.is_endless else State.ENDED
 
 
 def _judge_kill(pod: RuntimePod, wanted: Pod | None, scene: Scene, baseline: Baseline, terms: Terms) -> State | None:
@@ -229,12 +228,23 @@ def _was_refused(pod: RuntimePod, wanted: Pod | None, scene: Scene, baseline: Ba
     """A refused Pod whose containers exit with 0 loses its reason, and looks as if it had finished."""
     if pod.uid in scene.refusals or has_lost_room(baseline.demand, baseline.node, scene.node):
         return True
+    if _is_successor_refused(pod, scene, baseline):
+        return True
     if wanted is None:
         return False
     spec, status = wanted.spec, wanted.status
-    may_end = spec.restart_policy != "Always" or spec.has_storage_limit or spec.active_deadline_seconds
+    may_end = not spec.is_endless or spec.has_storage_limit or spec.active_deadline_seconds
     is_explained = status.reason or status.disruption is not None or (baseline.node and baseline.node.pressures)
     return status.reason not in _NO_REFUSALS or not (is_explained or may_end)
+
+
+def _is_successor_refused(pod: RuntimePod, scene: Scene, baseline: Baseline) -> bool:
+    """A successor has no container whose exit could erase its reason, so this needs no log."""
+    siblings = (other for other in scene.desired.assigned or () if pod.owner and other.owner == pod.owner)
+    successors = [other for other in siblings if other.metadata.uid not in (pod.uid, *baseline.assigned)]
+    is_admitted = any(other.is_active and other.metadata.uid in scene.running for other in successors)
+    reasons = (other.status.reason for other in successors if other.status.phase == "Failed")
+    return not is_admitted and any(reason not in _NO_REFUSALS for reason in reasons)
 
 
 def _was_evicted(wanted: Pod | None, scene: Scene, baseline: Baseline) -> bool:
@@ -259,7 +269,7 @@ def _judge_container(
     new = now.containers.get(spec.name)
     if new is None:
         return State.STOPPED
-    if (new.is_running and new.id == old.id) or (wanted and _has_finished(new, wanted)):
+    if (new.is_running and new.id == old.id) or (wanted and _has_finished(new, spec, wanted)):
         return None
     # A worker may end itself with 0. So may a server that is killed for its liveness probe, which only a soak accepts.
     may_exit = now.has_sandbox and (terms.pause > 0 or (spec.liveness_probe is None and new.id != old.id))

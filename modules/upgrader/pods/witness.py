@@ -118,15 +118,15 @@ class Witness:
         if not running:
             return {}
         try:
-            return rules.find_steady(running, Desired(self._assigned(), self._static()), verified)
+            return rules.find_steady(running, Desired(self._assigned(), self.static()), verified)
         except RejectedError as error:
             raise UnavailableError(error.reason) from error
 
     def desired(self) -> Desired:
         """Return the Pods that should run."""
         with contextlib.suppress(RejectedError):
-            return Desired(self._assigned(), self._static())
-        return Desired(None, self._static())
+            return Desired(self._assigned(), self.static())
+        return Desired(None, self.static())
 
     def _assigned(self) -> list[Pod] | None:
         layout = self._layout
@@ -145,7 +145,8 @@ class Witness:
             path = f"{self.node.config.target.data_dir}/agent/kubelet.kubeconfig"
         return self._layout.below(path) if path else None
 
-    def _static(self) -> list[Pod] | None:
+    def static(self) -> list[Pod] | None:
+        """Return the Pods in the static manifests, or None if those cannot be read."""
         return desired.read_manifests(self._manifests) if self._manifests else None
 
     @cached_property

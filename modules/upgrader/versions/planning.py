@@ -13,6 +13,7 @@ from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
+from modules.upgrader.attempt.lost_link import has_waited_long
 from modules.upgrader.attempt.manual_rollback import begin_revert, is_reverted
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Phase
@@ -263,7 +264,8 @@ def has_kept_data(host: Host, version: str) -> bool:
         # An attempt to restore that data afterwards may have failed, and then changes nothing about the answer.
         is_futile = plan.is_rollback and same(plan.from_version, plan.to_version) and not _has_gone_back(record)
         if plan.changes_program and not (is_futile or record.ended_unchanged):
-            has_kept = record.fallback is not None or (plan.keeps_data and not is_reverted(plan))
+            is_fallback = record.fallback is not None or has_waited_long(record)
+            has_kept = is_fallback or (plan.keeps_data and not is_reverted(plan))
             return has_kept and bool(record.section(VersionSection).restored) and same(plan.backup, version)
     return False
 

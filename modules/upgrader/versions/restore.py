@@ -16,6 +16,7 @@ from beehive.api.objects.remarks.codes import Remark, RemarkCode
 from beehive.api.values.version import numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
+from modules.upgrader.attempt.lost_link import has_waited_long
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.record import Fallback, Plan, Record
 from modules.upgrader.host.application import records
@@ -73,7 +74,8 @@ class Restore(Part):
         path = first_backup(self.layout, first)
         backup = read_manifest(path)  # Its data may be intact even if its program or its settings are damaged.
         is_wanted = (first.is_rollback and not is_reverted(first)) or _is_own(self.attempt, backup)
-        if backup is None or not is_wanted or self.record.section(VersionSection).saved == RUNNING:
+        is_outdated = self.record.section(VersionSection).saved == RUNNING or has_waited_long(self.record)
+        if backup is None or not is_wanted or is_outdated:
             return
         with contextlib.suppress(RejectedError):  # If it is not, the data stays as it is.
             planner = RestorePlanner(self.host, path, backup, Occasion.FAILURE, Path("/proc/self"), self._outgoing)
@@ -379,7 +381,7 @@ def occasion_of(record: Record) -> Occasion:
     """Return why the attempt restores a backup."""
     if record.plan.is_rollback and not is_reverted(record.plan):
         return Occasion.of_request(keeps_data=record.plan.keeps_data)
-    return Occasion.FALLBACK if record.fallback else Occasion.FAILURE
+    return Occasion.FALLBACK if record.fallback or has_waited_long(record) else Occasion.FAILURE
 
 
 def is_program_redirected(layout: Layout, backup: Backup) -> bool:

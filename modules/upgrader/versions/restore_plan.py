@@ -51,7 +51,7 @@ class Occasion(enum.Enum):
     FAILURE = enum.auto()
     """The attempt has failed, and returns to the backup that it has just made."""
     FALLBACK = enum.auto()
-    """That is of no use or is gone, so it takes another backup. `database` and `files` stay as they are."""
+    """That is of no use, is gone, or is outdated after a long wait. `database` and `files` stay as they are."""
     REQUEST = enum.auto()
     """An operator has asked for it with its data, possibly months after the upgrade."""
     REQUEST_KEEPING_DATA = enum.auto()

@@ -144,6 +144,7 @@ def test_good_upgrade_outlasts_five_minutes_without_a_link(cluster, beehive, edg
     drop_in = "/etc/systemd/system/edgecore.service.d/cut.conf"
     edge.write(drop_in, f"[Service]\nExecStartPre=-/bin/sh -c 'rm /root/cut && iptables -w -I {rule}'\n")
     edge.type("touch /root/cut; systemctl daemon-reload")
+    shop.recreate(tolerations=[{"operator": "Exists"}])  # Otherwise the host would go back to save the Pod.
 
     cluster.create_job("cut", version=NEW, nodeNames=[CANARY])
     wait_until(lambda: "multiport" in edge.type("iptables -S"), "the link is lost", 600, pause=2)

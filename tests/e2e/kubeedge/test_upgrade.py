@@ -184,10 +184,6 @@ FAULTS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_edgecore_that_runs_but_does_not_work_is_rolled_back(cluster, workstation, installed, fault, record_property):
     _, edge, containers = installed
-    # Kubernetes would evict the Pod five minutes into the host's wait for its link, as in any other outage.
-    tolerations = cluster.api.get("pod", "workload")["spec"]["tolerations"]
-    patch = {"spec": {"tolerations": [{**toleration, "tolerationSeconds": 3600} for toleration in tolerations]}}
-    cluster.api.kubectl("patch", "pod", "workload", "--patch", json.dumps(patch))
     drop_in = edge.write("/etc/systemd/system/edgecore.service.d/fault.conf", f"[Service]\n{FAULTS[fault]}\n")
     edge.type("systemctl daemon-reload")
     cluster.create_job(fault, version=NEW, nodeNames=["edge-7"], failureTolerate="0")

@@ -344,6 +344,30 @@ class RemarkCode(StrEnum):
         "the change stays, but has not repaired these probes: ",
         "probes that once passed fail before and after the change, so the node has failed without a rollback",
     )
+    STILL_CUT_OFF = (
+        "StillCutOff",
+        _WARNING,
+        "the cloud was unreachable after the rollback",
+        "the restored version has no link to its cloud",
+    )
+    LINK_DOWN = (
+        "LinkDown",
+        _WARNING,
+        "a temporary fault, as the old version has no link either",
+        "neither version had a link to its cloud, so the release is not to blame",
+    )
+    PODS_GONE = (
+        "PodsGone",
+        _WARNING,
+        "gone since the link was lost: ",
+        "Pods were evicted or deleted while the Node had no link",
+    )
+    PODS_MAY_BE_EVICTED = (
+        "PodsMayBeEvicted",
+        _WARNING,
+        "may be evicted for the lost link: ",
+        "Kubernetes evicts Pods if their Node stays without a link",
+    )
 
 
 _BY_VALUE = {code.value: code for code in RemarkCode}

@@ -39,7 +39,7 @@ from beehive.api.objects.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.api.objects.reasons import ReasonCode
-from beehive.api.objects.remarks.codes import is_still_failing
+from beehive.api.objects.remarks.codes import Remark, RemarkCode, is_still_failing
 from beehive.api.objects.remarks.text import write_message
 from beehive.api.values.version import agent_version, same_tag
 from beehive.environment import from_rfc3339, rfc3339
@@ -189,11 +189,11 @@ def _apply_final_report(
     """Return the entry with the result of a final report. `flow` is the sanitised list of its actions."""
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    if code == ReasonCode.CHECK_FAILED and report.temporary and owner_of(job.metadata):
+    remarks = reported_remarks(report)
+    if _is_temporary(code, report, remarks, job):
         phase = SKIPPED  # The rollout tries again, so it uses no failure budget.
         code = codes.TEMPORARY_FAILURE
         reason = reason.removeprefix(TEMPORARY)
-    remarks = reported_remarks(report)
     if phase == SUCCESSFUL and remarks:
         reason = write_message(codes.one_line(reason), [remark for remark in remarks if remark.warns])
         if is_still_failing(remarks):
@@ -218,6 +218,15 @@ def _apply_final_report(
         revision=report.revision,
         wait_seconds=entry.wait_seconds if code == codes.VERIFYING else 0,  # A rollback may need that time too.
     )
+
+
+def _is_temporary(code: str, report: TaskReport, remarks: tuple[Remark, ...], job: NodeUpgradeJob) -> bool:
+    """Return whether a rollout's job has met a fault that may pass, and has left the host as it was."""
+    if not owner_of(job.metadata):
+        return False
+    if code == ReasonCode.ROLLED_BACK and not job.spec.is_rollback:
+        return any(remark.code == RemarkCode.LINK_DOWN for remark in remarks)
+    return code == ReasonCode.CHECK_FAILED and bool(report.temporary)
 
 
 def _restore_command(job: NodeUpgradeJob, node: str) -> str:

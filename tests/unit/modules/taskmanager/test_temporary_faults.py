@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from beehive.api.objects.noderollout import ROLLOUT_LABEL, UID_LABEL
 from beehive.api.objects.nodeupgradejob import NodeEntry
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.cloud.plan.reports import merge
 from modules.taskmanager.edge.reports import final
@@ -33,3 +34,13 @@ def test_failure_whose_text_has_the_prefix_stays_a_failure():
     report = final(ATTEMPT, "CheckFailed", "temporary fault: said a hook")
 
     assert merged(report) == ("Failure", "CheckFailed", "temporary fault: said a hook")
+
+
+@pytest.mark.parametrize(
+    ("remark", "expected"),
+    [(RemarkCode.LINK_DOWN, ("Skipped", "TemporaryFailure")), (RemarkCode.STILL_CUT_OFF, ("Failure", "RolledBack"))],
+)
+def test_rollback_is_temporary_only_if_neither_version_had_a_link(remark, expected):
+    report = final(replace(ATTEMPT, remarks=(remark.of(),)), "RolledBack", "no link")
+
+    assert merged(report)[:2] == expected

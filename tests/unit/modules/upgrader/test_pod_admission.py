@@ -117,3 +117,11 @@ def test_download_may_not_cross_a_threshold_that_the_host_is_above(monkeypatch, 
     spaces = headroom.with_headroom(Config(), [DiskSpace("/", free, {"image": 100})])
 
     assert (check_disk_space(spaces) is not None) == is_refused
+
+
+@pytest.mark.parametrize(("allocated", "cpu"), [({"cpu": "500m"}, 0.5), ({"memory": "1Gi"}, 8), (None, 8)])
+def test_resize_that_waits_for_room_counts_with_what_is_allocated(allocated, cpu):
+    statuses = [{"name": "till", "allocatedResources": allocated}]
+    pod = described(container={"resources": {"requests": {"cpu": "8"}}}, containerStatuses=statuses)
+
+    assert demand_of(Desired([pod], []))["cpu"] == cpu

@@ -20,6 +20,11 @@ from tests.support.upgrader.pods import (
     wanted,
 )
 
+ALWAYS = {"restartPolicy": "Always"}
+ON_42 = {
+    "restartPolicy": "Never",
+    "restartPolicyRules": [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}],
+}
 BEFORE = {
     "steady": (running(), wanted(), True),
     "without the cloud": (running(), Desired(), True),
@@ -44,6 +49,11 @@ AFTER = {
     "finished": ({}, wanted("Never", phase="Succeeded"), State.ENDED),
     "finished offline": (exited(0), wanted("OnFailure"), State.ENDED),
     "failed, to be repeated": (exited(1), wanted("OnFailure"), State.STOPPED),
+    "to be restarted by its own policy": (exited(1), wanted("Never", container=ALWAYS), State.STOPPED),
+    "to be restarted by its own rule": (exited(42), wanted("Never", container=ON_42), State.STOPPED),
+    "finished despite that rule": (exited(0), wanted("Never", container=ON_42), State.ENDED),
+    "finished by its own policy": (exited(0), wanted(container={"restartPolicy": "Never"}), State.ENDED),
+    "killed despite its own policy": (exited(0), wanted("Never", container=ALWAYS, phase="Succeeded"), State.REFUSED),
     "just restarted": (running(1, age=5), wanted(), State.STARTING),
     "restarted, not ready": (running(1), unready(1), State.STARTING),
     "restarted, with a stale status": (running(1), unready(0), State.RETURNED),
@@ -204,3 +214,24 @@ def test_refusal_under_pressure_counts_as_an_eviction(before, state):
     scene = replace(ended("refused", 0), refusals=line, node=node("DiskPressure"))
 
     assert states_in(scene, baseline=Baseline(before)) == [state]
+
+
+@pytest.mark.parametrize(
+    ("successors", "state"),
+    [
+        ({"next": "OutOfpods"}, State.REFUSED),
+        ({"next": "Evicted"}, State.ENDED),
+        ({"next": ""}, State.ENDED),
+        ({"older": "OutOfpods"}, State.ENDED),
+        ({"first": "OutOfcpu", "next": ""}, State.ENDED),
+    ],
+)
+def test_refused_successor_is_a_refusal_without_any_log(successors, state):
+    before = rules.find_steady(running(), wanted(metadata=OWNED))
+    pods = [
+        described(metadata={**OWNED, "uid": uid}, phase="Failed" if reason else "Running", reason=reason)
+        for uid, reason in successors.items()
+    ]
+    scene = Scene(running(uid="next") if successors.get("next") == "" else {}, Desired(pods, []), node())
+
+    assert states_in(scene, before, Baseline(node(), assigned=("uid", "older"))) == [state]

@@ -1,5 +1,7 @@
 """A host that loses its link to CloudCore during a change waits for it, and calls no working rollback failed."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
@@ -9,11 +11,14 @@ from modules.upgrader.attempt import downtime, lost_link, service_workflow, veri
 from modules.upgrader.attempt.record import host_records
 from modules.upgrader.attempt.waiting import read_waiting
 from modules.upgrader.config import Probing
+from modules.upgrader.host.health import cloud_link
 from modules.upgrader.host.health.probes import HTTP, LEASE, ProbeSpec
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt
+from modules.upgrader.pods.model import Desired
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 from tests.support.servers.tls_port import TlsPort
+from tests.support.upgrader.pods import described
 from tests.support.upgrader.updates import run_update
 
 
@@ -55,6 +60,11 @@ def upgrade(host):
     return run_attempt(host, host.plan())
 
 
+def remarks_of(host):
+    (record,) = host_records(host.layout).values()
+    return {remark.code: remark.items for remark in record.remarks}
+
+
 def configure(host):
     return run_update(host, {"modules.edgeHub.heartbeat": "20"})[0]
 
@@ -67,7 +77,7 @@ def test_change_without_a_link_is_rolled_back_and_names_the_link(host, change):
 
     assert result.code == "RolledBack"
     assert "this host cannot connect to CloudCore at 127.0.0.1:" in result.reason
-    assert result.reason.endswith("CloudCore was unreachable after the rollback too")
+    assert "LinkDown" in remarks_of(host)
     assert host.memory.running == OLD
 
 
@@ -118,7 +128,7 @@ class Timeline:
         host.refresh()
         for module in (verify, lost_link):
             monkeypatch.setattr(module, "time", self)
-        for module in (downtime, service_workflow):
+        for module in (downtime, service_workflow, lost_link):
             monkeypatch.setattr(module, "uptime", self.monotonic)
         host.fail_after_restart(LEASE)
         host.layout.requests.mkdir(parents=True, exist_ok=True)
@@ -231,3 +241,128 @@ def test_downtime_is_the_time_in_which_the_local_probes_failed(host, timeline, c
     assert upgrade(host).code == "RolledBack"
     (record,) = host_records(host.layout).values()
     assert seconds < record.down < seconds + 3
+
+
+def give_pods(host, monkeypatch, *tolerations):
+    """Return the list of the host's Pods, of which each has one of these tolerations."""
+    pods = [
+        described(metadata={"name": f"till-{number}"}, spec={"tolerations": [toleration]})
+        for number, toleration in enumerate(tolerations)
+    ]
+    witness = SimpleNamespace(node=host, may_have_pods=lambda: True, desired=lambda: Desired(pods, []))
+    monkeypatch.setattr(lost_link, "find_witness", lambda _: witness)
+    return pods
+
+
+def tolerating(seconds, key="node.kubernetes.io/unreachable"):
+    return {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}
+
+
+@pytest.mark.parametrize(
+    ("tolerations", "seconds"),
+    [
+        ([tolerating(300), tolerating(None)], 240),
+        ([tolerating(600)], 540),
+        ([tolerating(10)], 90),
+        ([tolerating(600, "another")], 90),
+        ([tolerating(None), {"operator": "Exists"}], 990),
+        ([], 990),
+    ],
+)
+def test_host_goes_back_before_its_pods_are_evicted(host, timeline, monkeypatch, tolerations, seconds):
+    give_pods(host, monkeypatch, *tolerations)
+    timeline.let_only_the_old_state_connect()
+
+    assert upgrade(host).code == "RolledBack"
+    assert seconds < timeline.now < seconds + 20
+    assert "LinkDown" not in remarks_of(host)
+
+
+@pytest.mark.parametrize(("tolerated", "is_kept"), [(300, True), (0, False)])
+def test_rollback_after_a_long_wait_keeps_the_data(host, timeline, monkeypatch, tolerated, is_kept):
+    give_pods(host, monkeypatch, tolerating(tolerated))
+    timeline.let_only_the_old_state_connect()
+    timeline.events[50] = lambda: host.layout.database.write_text("written during the wait")
+
+    assert upgrade(host).code == "RolledBack"
+    assert (host.layout.database.read_bytes() == b"written during the wait") == is_kept
+
+
+def test_pods_that_have_gone_are_named(host, timeline, monkeypatch):
+    pods = give_pods(host, monkeypatch, tolerating(300), tolerating(10))
+    timeline.let_only_the_old_state_connect()
+    timeline.events[50] = pods.pop
+
+    upgrade(host)
+
+    assert remarks_of(host)["PodsGone"] == ("Pod shop/till-1",)
+
+
+def test_release_that_fails_by_itself_is_not_excused_by_an_outage(host, timeline, monkeypatch):
+    give_pods(host, monkeypatch, tolerating(300))
+    start = host.memory.boot
+
+    def boot():
+        start()
+        host.failing = (HTTP,) if host.memory.running == NEW else (LEASE,)
+
+    host.memory.boot = boot
+
+    assert upgrade(host).code == "RolledBack"
+    assert "LinkDown" not in remarks_of(host)
+    assert remarks_of(host)["PodsMayBeEvicted"] == ("Pod shop/till-0",)
+
+
+class TestAgentOfK3s:
+    """Its start times out after 315 s without its server, and its kubelet does not answer before it has started."""
+
+    @pytest.fixture(autouse=True)
+    def agent(self, host, timeline, cloudcore, monkeypatch):
+        monkeypatch.setattr(cloud_link, "preset_of", lambda _: "k3s-agent")
+        host.layout.config.write_text(f"server: https://{cloudcore.address}\n")
+        host.probes = lambda _: (ProbeSpec("healthz", HTTP, ()),)
+        host.failing = (HTTP,)
+        start = service_workflow.PodVolumes.start
+
+        def start_slowly(volumes, start_service):
+            start(volumes, start_service)
+            for _ in range(315):
+                if not host.failing:
+                    return
+                timeline.sleep(1)
+            raise UnavailableError("k3s-agent.service timed out")
+
+        monkeypatch.setattr(service_workflow.PodVolumes, "start", start_slowly)
+
+    @pytest.mark.parametrize("outage", [100, 290, 800])
+    def test_good_release_outlasts_an_outage(self, host, timeline, outage):
+        timeline.reconnect_at(outage)
+
+        assert upgrade(host).step == "Upgrade"
+
+    def test_long_outage_is_a_temporary_fault(self, host, cloudcore):
+        result = upgrade(host)
+
+        assert result.code == "RolledBack"
+        assert f"cannot connect to its server at {cloudcore.address}" in result.reason
+        assert "LinkDown" in remarks_of(host)
+
+    def test_release_that_hangs_beside_a_working_server_is_blamed(self, host, cloudcore):
+        cloudcore.answer()
+        start = host.memory.boot
+
+        def boot():
+            start()
+            host.failing = (HTTP,) if host.memory.running == NEW else ()
+
+        host.memory.boot = boot
+
+        result = upgrade(host)
+
+        assert (result.code, result.reason) == ("RolledBack", "k3s-agent.service timed out")
+        assert "LinkDown" not in remarks_of(host)
+
+    def test_old_version_that_hangs_beside_a_working_server_fails_the_rollback(self, host, cloudcore):
+        cloudcore.answer()
+
+        assert upgrade(host).code == "RollbackFailed"

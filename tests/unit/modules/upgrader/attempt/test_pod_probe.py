@@ -8,10 +8,11 @@ from msgspec.structs import replace
 from beehive.errors import UnavailableError
 from modules.upgrader.agent import pod_health
 from modules.upgrader.attempt import pod_probe
+from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.host.kubernetes.kubelet_limits import Figure, KubeletLimits
 from modules.upgrader.keadm.attempts import run_attempt
-from modules.upgrader.pods import admission, rules
+from modules.upgrader.pods import admission, obstacles, rules
 from modules.upgrader.pods.model import Desired, Scene
 from modules.upgrader.pods.witness import Witness
 from modules.upgrader.versions import planning
@@ -85,6 +86,7 @@ def observe(tmp_path, monkeypatch):
     def install(*observations, target=FILE):
         witness = ScriptedWitness(MemoryHost(tmp_path, target=target), observations)
         monkeypatch.setattr(pod_probe, "find_witness", lambda _: witness)
+        monkeypatch.setattr(obstacles, "find_witness", lambda _: witness)
         monkeypatch.setattr(pod_health, "find_witness", lambda _: witness)
         monkeypatch.setattr(pod_probe, "time", SimpleNamespace(monotonic=lambda: witness.seconds, sleep=witness.sleep))
         return witness
@@ -356,3 +358,63 @@ def test_unready_client_is_excused_only_by_a_pod_that_our_reboot_has_ended(
 
     assert witness.upgrade().step == step
     assert witness.named("PodsUnready") == (["Pod shop/client"] if step == "Upgrade" else [])
+
+
+def with_held_pod(phase="Pending"):
+    metadata = {"name": "next", "uid": "next", "annotations": {"edge.kubeedge.io/hold-upgrade": "true"}}
+    return lambda: Desired([described(), described(metadata=metadata, phase=phase)], [])
+
+
+def with_static_pod(witness, volume, uid=""):
+    manifest = described(metadata={"uid": uid}, spec={"volumes": [{"name": "data", **volume}]})
+    witness.static = lambda: [manifest]
+    witness.pods = lambda: Desired([], [])
+
+
+def test_held_pod_postpones_an_upgrade_until_it_is_released(observe):
+    witness = observe(running())
+    witness.pods = with_held_pod()
+
+    with pytest.raises(DeferredError, match="holds Pod shop/next"):
+        witness.upgrade()
+    assert witness.node.memory.starts == [OLD]
+
+    witness.pods = with_held_pod("Running")
+    assert witness.upgrade().step == "Upgrade"
+
+
+@pytest.mark.parametrize(
+    ("volume", "uid", "is_refused"),
+    [({"emptyDir": {}}, "", True), ({}, "", True), ({"emptyDir": {}}, "uid", False), ({"hostPath": {}}, "", False)],
+)
+def test_static_pod_that_would_lose_its_empty_dir_refuses_another_minor_version(observe, volume, uid, is_refused):
+    witness = observe(running(is_static=True))
+    with_static_pod(witness, volume, uid)
+    obstacles.check_static(witness.node, "v1.22.0", "v1.22.2")
+
+    result = witness.upgrade()
+
+    assert ("add `uid: uid`" in result.reason) == is_refused
+    assert witness.node.memory.starts == ([OLD] if is_refused else [OLD, NEW])
+
+
+@pytest.mark.parametrize("obstacle", ["held", "static"])
+@pytest.mark.parametrize("change", ["rollback", "repair"])
+def test_such_pods_stop_neither_a_rollback_nor_a_repair(observe, obstacle, change):
+    witness = observe(running(is_static=obstacle == "static"))
+    host = witness.node
+    if change == "rollback":
+        witness.upgrade()
+    else:
+        host.services.stop(host.service)
+    if obstacle == "held":
+        witness.pods = with_held_pod()
+    else:
+        with_static_pod(witness, {"emptyDir": {}})
+
+    if change == "rollback":
+        run_attempt(host, planning.rollback(host, "back", NEW, OLD))
+    else:
+        witness.upgrade()
+
+    assert host.memory.running == (OLD if change == "rollback" else NEW)
