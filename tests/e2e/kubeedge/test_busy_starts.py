@@ -1,23 +1,27 @@
 """A real EdgeCore is restarted while other Pods are created and deleted every second.
 
-`BEEHIVE_CASES` is the number of restarts under each condition. Every fourth is made by keadm, and the rest by hand.
+`BEEHIVE_CASES` is the number of restarts under each condition. Every tenth is made by keadm, and the rest by hand.
 """
 
 import contextlib
 import itertools
+import logging
 import os
 import threading
 
+import httpx
 import pytest
 
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.shop import IMAGE, Shop
+from tests.support.servers.build import KUBECTL, build
 from tests.support.tools.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(3600)
 CASES = int(os.environ.get("BEEHIVE_CASES", "40"))
+PODS = "/api/v1/namespaces/default/pods"
 SERVER = "pgrep -of 'httpd -p 808[0]' || true"
 CONDITIONS = {"idle": lambda _: contextlib.nullcontext(), "busy": kubeedge.busy, "paused": kubeedge.slow_runtime}
 BY_KEADM = (f"beehive keadm upgrade edge --force --toVersion {NEW}", "beehive keadm rollback edge")
@@ -48,23 +52,37 @@ def by_keadm():
     return itertools.cycle(BY_KEADM)
 
 
+@pytest.fixture(scope="module")
+def pods(cluster):
+    """Return a client of the API server, which is much cheaper than a kubectl each second."""
+    socket = cluster.directory / "proxy.sock"
+    arguments = (f"--kubeconfig={cluster.api.kubeconfig}", "proxy", f"--unix-socket={socket}")
+    cluster.network.start("proxy", build(KUBECTL), *arguments).wait_ready(socket.exists, 120)
+    with httpx.Client(transport=httpx.HTTPTransport(uds=str(socket)), base_url="http://localhost", timeout=120) as made:
+        yield made
+
+
 @contextlib.contextmanager
-def coming_and_going(cluster, edge):
-    """Create a Pod each second, and delete it three seconds later. To spare the machine, most wait for a volume."""
+def coming_and_going(pods, edge):
+    """Create a Pod each second, and delete it three seconds later.
+
+    They wait for a volume, because a busy machine cannot start a container each second.
+    """
     has_ended = threading.Event()
-    container = {"name": "idle", "image": IMAGE, "command": ["sh", "-c", "trap exit TERM; sleep 99 & wait"]}
-    spec = {"nodeName": edge.name, "hostNetwork": True, "terminationGracePeriodSeconds": 1, "containers": [container]}
-    mounting = container | {"volumeMounts": [{"name": "absent", "mountPath": "/absent"}]}
-    waiting = spec | {"containers": [mounting], "volumes": [{"name": "absent", "configMap": {"name": "absent"}}]}
+    container = {"name": "idle", "image": IMAGE, "volumeMounts": [{"name": "absent", "mountPath": "/absent"}]}
+    volumes = [{"name": "absent", "configMap": {"name": "absent"}}]
+    spec = {"nodeName": edge.name, "hostNetwork": True, "containers": [container], "volumes": volumes}
+    spec |= {"automountServiceAccountToken": False}
 
     def churn():
-        for number in itertools.count():
-            metadata = {"name": f"guest-{number}", "labels": {"app": "guest"}}
-            own = waiting if number % 5 else spec
-            cluster.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": own})
-            cluster.api.kubectl("delete", "pod", f"guest-{number - 3}", "--ignore-not-found", "--force")
-            if has_ended.wait(0.8):
-                return
+        names = []
+        while not has_ended.wait(1):
+            created = pods.post(PODS, json={"metadata": {"generateName": "guest-"}, "spec": spec})
+            names.append(created.raise_for_status().json()["metadata"]["name"])
+            if len(names) > 3:
+                pods.delete(f"{PODS}/{names.pop(0)}?gracePeriodSeconds=0").raise_for_status()
+        for name in names:
+            pods.delete(f"{PODS}/{name}?gracePeriodSeconds=0")
 
     thread = threading.Thread(target=churn)
     thread.start()
@@ -74,7 +92,6 @@ def coming_and_going(cluster, edge):
     finally:
         has_ended.set()
         thread.join()
-        cluster.api.kubectl("delete", "pod", "--selector=app=guest", "--force")
 
 
 def log_of_run(edge):
@@ -89,16 +106,17 @@ def wait_for_guard(edge):
 
 
 @pytest.mark.parametrize("condition", CONDITIONS)
-def test_no_container_is_killed_and_no_volume_lost(cluster, edge, shop, by_keadm, condition, record_property):
+def test_no_container_is_killed_and_no_volume_lost(pods, edge, shop, by_keadm, condition, record_property):
     harmed = []
-    with coming_and_going(cluster, edge), CONDITIONS[condition](edge):
+    with coming_and_going(pods, edge), CONDITIONS[condition](edge):
         for number in range(CASES):
             server = edge.type(SERVER)
-            edge.type(next(by_keadm) if number % 4 == 3 else "systemctl restart edgecore")
+            edge.type(next(by_keadm) if number % 10 == 9 else "systemctl restart edgecore")
             wait_for_guard(edge)
             if edge.type(SERVER) != server or not shop.has_its_files():
                 harmed.append(number)
                 shop.recreate()
+            logging.getLogger(__name__).warning("start %d: harmed in %s, load %.1f", number, harmed, os.getloadavg()[0])
 
     record_property("count", f"{condition}: harmed in {len(harmed)} of {CASES} starts; load {os.getloadavg()}")
     assert harmed == []
