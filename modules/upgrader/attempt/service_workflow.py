@@ -47,7 +47,7 @@ from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.boot_order import order_recovery, remove_cycles
 from modules.upgrader.host.services.process import boot_id, uptime
 from modules.upgrader.host.system import reboots
-from modules.upgrader.pods import obstacles
+from modules.upgrader.pods import endangered
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
@@ -286,7 +286,7 @@ class ServiceWorkflow(Part):
             self._before_repair()
         else:
             self._check_uninhibited()
-            self._check_obstacles()
+            self._check_endangered()
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
         self._stopping.note_healthy_run()
@@ -320,13 +320,13 @@ class ServiceWorkflow(Part):
         if inhibitor and reboots.is_wanted(self.host):
             raise reboots.BlockedError(inhibitor)
 
-    def _check_obstacles(self) -> None:
+    def _check_endangered(self) -> None:
         """Raise BlockedError or RejectedError if Pods would lose their data, and nothing has been touched yet."""
         if self.plan.is_rollback or self._takes_back or self.record.starts > 1 or self.record.boots:
             return
-        obstacles.check_held(self.host)
+        endangered.check_held(self.host)
         if self.plan.changes_program:
-            obstacles.check_static(self.host, self.plan.from_version, self.plan.to_version)
+            endangered.check_static(self.host, self.plan.from_version, self.plan.to_version)
 
     def _stop(self) -> None:
         """Stop the service, and record when the downtime began.

@@ -33,7 +33,7 @@ from modules.upgrader.host.health.obstacles import independent, is_rehearsal
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start, kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
-from modules.upgrader.pods import obstacles
+from modules.upgrader.pods import endangered
 from modules.upgrader.redaction import sanitised
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
@@ -135,9 +135,9 @@ async def _finish_check(installer: Installer, step: Step, current: str) -> Outco
         with independent():
             await anyio.to_thread.run_sync(edgecore_start.check_upgrade, host, version, spec.upgrade_tool)
         with independent():
-            await anyio.to_thread.run_sync(obstacles.check_static, host, current, version)
+            await anyio.to_thread.run_sync(endangered.check_static, host, current, version)
         with independent():
-            await anyio.to_thread.run_sync(obstacles.check_held, host)
+            await anyio.to_thread.run_sync(endangered.check_held, host)
     installer_warning = await installer.fetch(step, current)
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     if has_image:

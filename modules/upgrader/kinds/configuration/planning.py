@@ -28,7 +28,7 @@ from modules.upgrader.kinds.configuration.effective import Program
 from modules.upgrader.kinds.configuration.location import name_file_in_errors, program_of, read, rules_of
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 from modules.upgrader.kinds.configuration.running import Running, observe
-from modules.upgrader.pods import obstacles
+from modules.upgrader.pods import endangered
 from modules.upgrader.pods.witness import find_witness, is_probed
 from modules.upgrader.redaction import parts_of_fields
 
@@ -72,7 +72,7 @@ def preview(host: Host, config: ConfigPlan, version: str) -> Preview:
         check_pods(host, config, edit)
         check_start(host, config, edit)
         if not config.restores:
-            obstacles.check_held(host)
+            endangered.check_held(host)
     return Preview(restarts, comparison.lines(restarts=restarts), comparison.caveats(restarts=restarts))
 
 

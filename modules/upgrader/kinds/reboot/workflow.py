@@ -23,7 +23,7 @@ from modules.upgrader.attempt.pod_volumes import PodVolumes
 from modules.upgrader.attempt.remarks import all_remarks
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
-from modules.upgrader.pods import obstacles
+from modules.upgrader.pods import endangered
 from modules.upgrader.presets import EDGECORE, preset_of
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.targets import Targets
@@ -115,7 +115,7 @@ class RebootWorkflow(Part):
         for host in self._targets.values():  # This raises where `is_healthy` would take the service for stopped.
             host.services.status(host.service)
         for host in self._targets.values():
-            obstacles.check_held(host)
+            endangered.check_held(host)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy(()))
         self.record = replace(self.record, ignored_probes=tuple(self._find_failing_probes(healthy)))
         Components(self.attempt).note()

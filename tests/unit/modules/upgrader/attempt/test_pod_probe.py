@@ -12,7 +12,7 @@ from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.host.kubernetes.kubelet_limits import Figure, KubeletLimits
 from modules.upgrader.keadm.attempts import run_attempt
-from modules.upgrader.pods import admission, obstacles, rules
+from modules.upgrader.pods import admission, endangered, rules
 from modules.upgrader.pods.model import Desired, Scene
 from modules.upgrader.pods.witness import Witness
 from modules.upgrader.versions import planning
@@ -86,7 +86,7 @@ def observe(tmp_path, monkeypatch):
     def install(*observations, target=FILE):
         witness = ScriptedWitness(MemoryHost(tmp_path, target=target), observations)
         monkeypatch.setattr(pod_probe, "find_witness", lambda _: witness)
-        monkeypatch.setattr(obstacles, "find_witness", lambda _: witness)
+        monkeypatch.setattr(endangered, "find_witness", lambda _: witness)
         monkeypatch.setattr(pod_health, "find_witness", lambda _: witness)
         monkeypatch.setattr(pod_probe, "time", SimpleNamespace(monotonic=lambda: witness.seconds, sleep=witness.sleep))
         return witness
@@ -390,7 +390,7 @@ def test_held_pod_postpones_an_upgrade_until_it_is_released(observe):
 def test_static_pod_that_would_lose_its_empty_dir_refuses_another_minor_version(observe, volume, uid, is_refused):
     witness = observe(running(is_static=True))
     with_static_pod(witness, volume, uid)
-    obstacles.check_static(witness.node, "v1.22.0", "v1.22.2")
+    endangered.check_static(witness.node, "v1.22.0", "v1.22.2")
 
     result = witness.upgrade()
 
