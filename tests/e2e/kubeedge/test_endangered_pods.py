@@ -38,13 +38,6 @@ def shop(cluster, edge):
     return pod
 
 
-def create_pod(cluster, name, annotations=None, **spec):
-    metadata = {"name": name, "annotations": annotations or {}}
-    cluster.api.apply(
-        {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": SPEC | spec | {"nodeName": NODE}}
-    )
-
-
 def upgrade(cluster, name):
     def status():
         return cluster.api.get("nodeupgradejob", name).get("status", {})
@@ -57,16 +50,18 @@ def upgrade(cluster, name):
 
 def test_held_pod_postpones_the_change_until_it_is_released(cluster, edge, shop):
     process = edge.main_pid("edgecore")
-    create_pod(cluster, "next", {"edge.kubeedge.io/hold-upgrade": "true"})
+    metadata = {"name": "next", "annotations": {"edge.kubeedge.io/hold-upgrade": "true"}}
+    # EdgeCore holds only an update, which is how a Pod arrives that the scheduler has bound.
+    cluster.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": SPEC})
     wait_until(lambda: "HeldUpgrade" in json.dumps(cluster.api.get("pod", "next")), "EdgeCore holds it", 90, pause=1)
 
     entry = upgrade(cluster, "held")
+    assert "holds Pod default/next" in entry.get("reason", ""), entry
     by_hand = edge.type(f"! beehive keadm upgrade edge --force --toVersion {NEW}")
     cluster.api.kubectl("annotate", "pod", "next", "edge.kubeedge.io/hold-upgrade-")
     cluster.api.kubectl("wait", "--for=condition=Ready", "pod/next", "--timeout=120s")
     cluster.api.kubectl("delete", "pod", "next")
 
-    assert "holds Pod default/next" in entry["reason"]
     assert "holds Pod default/next" in by_hand
     assert edge.main_pid("edgecore") == process
     shop.require_working()
