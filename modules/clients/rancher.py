@@ -25,6 +25,12 @@ def flag(argv: Sequence[str], *names: str) -> str:
     return values[-1] if values else ""
 
 
+def is_on(argv: Sequence[str], name: str) -> bool:
+    """Return whether a boolean flag of a Go program is true. It is given as `--name` or as `--name=value`."""
+    given = [argument.partition("=") for argument in argv if argument.partition("=")[0] == name]
+    return bool(given) and (not given[-1][1] or given[-1][2] in ("1", "t", "T", "true", "TRUE", "True"))
+
+
 class Options:
     """The options of one installation. Flags outrank the drop-in files, and those the main file."""
 

@@ -92,8 +92,9 @@ def _kubelet(*files: str, packages: tuple[str, ...] = ()) -> Preset:
 PRESETS = {
     EDGECORE: Preset(target=Target(), allow=Images().allow, kubernetes=False),
     KUBELET: _kubelet(),
+    # A rollback leaves instance-config.yaml. kubeadm 1.34 moves the runtime's address there from the Node, and needs it
+    # for a retry. An older kubelet does not read it.
     KUBERNETES: _kubelet(
-        "/var/lib/kubelet/instance-config.yaml",
         "/etc/kubernetes/kubelet.conf",
         packages=(KUBELET, "kubeadm", "kubectl"),
     ),

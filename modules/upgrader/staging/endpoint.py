@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.images.runtime.files import RuntimeFiles, load_yaml
-from modules.clients.rancher import Options, flag, is_true
+from modules.clients.rancher import Options, flag, is_on, is_true
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget
 from modules.upgrader.host.discovery import kubelet_files
@@ -94,7 +94,7 @@ def of_program(kind: str, host: Host, running: Sequence[str], *, for_images: boo
         default = _CONTAINERD
     else:
         options = Options(layout.config, argv)
-        has_docker = "--docker" in argv or is_true(options.get("docker"))
+        has_docker = is_on(argv, "--docker") or is_true(options.get("docker"))
         given = [options.get(option) for option in _FLAGS]
         default = _K3S_DOCKER if has_docker else _K3S
     if not for_images:

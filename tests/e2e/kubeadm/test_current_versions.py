@@ -16,9 +16,7 @@ EDITOR = """export KUBE_EDITOR="sed -i 's/^    kind: KubeletConfiguration$/&\\n 
 
 
 def assert_check_fails(guide, old, advice):
-    guide.wait_for("Failed")
-    entry = guide.entries()[SERVER]
-    assert (entry["reasonCode"], advice in entry["reason"]) == ("CheckFailed", True), entry
+    guide.wait_for_obstacle(advice)
     for node in guide.cluster.nodes.values():
         assert (commands(node), program_versions(node)) == ([], {old})
 
@@ -28,10 +26,8 @@ def follow_the_advice_for_cgroup_v1(guide, old):
     if versions.numbers(old) < REFUSES_CGROUP_V1:
         assert_check_fails(guide, old, "failCgroupV1: false in the ConfigMap kubelet-config")
         guide.type(EDITOR + edit)
-        guide.retry()
     assert_check_fails(guide, old, "add SystemVerification to the target's ignorePreflightErrors")
     guide.type(waive)
-    guide.retry()
 
 
 @pytest.mark.parametrize(("old", "new"), versions.KUBEADM_STEPS)

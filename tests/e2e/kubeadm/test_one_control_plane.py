@@ -14,6 +14,7 @@ from tests.e2e.hosts.conftest import forge
 from tests.support.cluster import kubeadm_guide as guides
 from tests.support.cluster.kubeadm import COMPONENTS, NEW, OLD, PROXY
 from tests.support.cluster.kubeadm_guide import HOME, commands, component_versions, manifest, program_versions
+from tests.support.cluster.node import PAUSE
 from tests.support.manual.docs import blocks, output
 from tests.support.tools.waiting import wait_until
 
@@ -34,29 +35,36 @@ def test_plan_says_what_cannot_be_undone(guide):
     assert guide.type(blocks(guides.PAGE, "Upgrade")[1]).splitlines() == output(guides.PAGE, "Upgrade")
 
 
-def test_edits_by_hand_stop_the_check_and_are_shown(guide):
-    server = guide.cluster.nodes[SERVER]
+def test_one_rehearsal_names_the_obstacles_of_all_nodes_and_holds_the_rollout(guide):
+    server, worker = guide.cluster.nodes.values()
     server.type(
         "cp /var/lib/kubelet/config.yaml /etc/kubernetes/manifests/kube-scheduler.yaml .\n"
         "echo 'maxPods: 77' >> /var/lib/kubelet/config.yaml\n"
         "sed -i 's/^    - kube-scheduler$/&\\n    - --v=1/' /etc/kubernetes/manifests/kube-scheduler.yaml"
     )
+    worker.type("echo KUBELET_EXTRA_ARGS=--no-such-flag > /etc/default/kubelet")
+    cache = {"containers": [{"name": "c", "image": PAUSE}], "volumes": [{"name": "v", "emptyDir": {}}]}
+    guide.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "cache"}, "spec": cache})
+    guide.api.kubectl("wait", "--for=condition=Ready", "pod/cache", "--timeout=300s")
+
+    shown = guide.type(f"{blocks(guides.PAGE, 'Upgrade')[1].rstrip()} --rehearse || echo exit code $?")
     guide.create_rollout()
-    guide.wait_for("Failed")
-    entry = guide.entries()[SERVER]
-    assert entry["reasonCode"] == "CheckFailed", entry
-    shown = guide.type(f"beehive job logs {entry['job']} --node {SERVER}")
-    assert "config.yaml has maxPods: 77" in shown
-    assert "command: --v=1" in shown
+    guide.wait_for_obstacle("kubeadm would overwrite an edit")
+
+    for text in ("config.yaml has maxPods: 77", "command: --v=1", "--no-such-flag", "    default/cache", "exit code 1"):
+        assert text in shown, shown
     assert [commands(node) for node in guide.cluster.nodes.values()] == [[], []]
+    assert not any(node["spec"].get("unschedulable") for node in guide.api.get("nodes")["items"])
 
 
-def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide):
+def test_rollout_goes_on_after_the_remedies_although_the_power_fails_during_apply(guide):
     server, worker = guide.cluster.nodes.values()
     api_server = server.machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml")
     server.type("cp config.yaml /var/lib/kubelet; cp kube-scheduler.yaml /etc/kubernetes/manifests")
+    worker.type("rm /etc/default/kubelet")
+    guide.api.kubectl("delete", "pod", "cache")
     running = worker.containers(SHOP)
-    guide.retry()
+    guide.api.kubectl("delete", "nodeupgradejobs", "--all")  # The rollout then rehearses again at once.
 
     def is_replaced():
         with contextlib.suppress(FileNotFoundError):
@@ -114,3 +122,12 @@ def test_undo_returns_only_the_worker_and_returns_it_whole(guide):
     guide.wait_for("Failed", other=("RolledBack",))
     assert "never rolled back" in guide.type("beehive rollout describe k8s")
     assert program_versions(server) == component_versions(server) == {NEW}
+
+
+def test_worker_that_has_gone_back_can_be_upgraded_again(guide):
+    worker = guide.cluster.nodes[WORKER]
+
+    guide.retry()
+    guide.wait_for("Completed")
+
+    assert program_versions(worker) == {NEW}

@@ -180,6 +180,24 @@ def test_notation_and_what_kubeadm_derives_from_the_host_are_no_edits(server):
     assert reported(server) == []
 
 
+def test_edits_that_have_been_moved_into_the_config_map_are_no_edits(server):
+    scheduler = server.read(FILES["kube-scheduler"])
+    server.write(FILES["kube-scheduler"], scheduler.replace("--bind-address=127.0.0.1", "--bind-address=0.0.0.0"))
+    pod = yaml.safe_load(server.read(API_SERVER))
+    mount = {"name": "audit", "mountPath": "/var/log/audit", "readOnly": False}
+    pod["spec"]["containers"][0]["volumeMounts"].append(mount)
+    pod["spec"]["volumes"].append({"name": "audit", "hostPath": {"path": "/var/log/audit", "type": "Directory"}})
+    server.write(API_SERVER, json.dumps(pod))
+    assert reported(server)
+
+    server.configure(
+        scheduler={"extraArgs": [{"name": "bind-address", "value": "0.0.0.0"}]},
+        apiServer={"extraVolumes": [{**mount, "hostPath": "/var/log/audit", "pathType": "Directory"}]},
+    )
+
+    assert reported(server) == []
+
+
 def test_order_of_a_repeated_flag_and_the_names_of_member_and_runtime_count(server):
     server.configure(apiServer={"extraArgs": [{"name": "v", "value": "1"}, {"name": "v", "value": "2"}]})
     server.generate("control-plane all")

@@ -86,6 +86,16 @@ class Guide:
         self.type("beehive rollout retry k8s --yes")
         wait_until(lambda: self.has_phase("Progressing"), "the rollout continues", 300, pause=1)
 
+    def wait_for_obstacle(self, text: str) -> None:
+        """Wait until the rollout's own rehearsal holds it for an obstacle with this text."""
+
+        def is_held() -> bool:
+            status = (self.find("noderollout", "k8s") or {}).get("status", {})
+            assert status.get("phase") not in ("Failed", "Completed"), status
+            return status.get("reason") == "ObstaclesFound" and text in status["waiting"]
+
+        wait_until(is_held, f"the rollout is held for {text}", 1200, pause=3)
+
     def entries(self) -> dict[str, dict[str, Any]]:
         """Return the latest entry of each node, with the name of its `job`."""
         jobs = sorted(self.api.get("nodeupgradejobs")["items"], key=lambda job: job["metadata"]["creationTimestamp"])

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from beehive.api.nodes.certificates import YEAR, Certificate, Renewal
 from beehive.documents import read_yaml
 from beehive.files import read_bytes
-from modules.clients.rancher import flag
+from modules.clients.rancher import flag, is_on
 from modules.upgrader import presets
 from modules.upgrader.host.discovery import kubelet_files, setting
 from modules.upgrader.host.files import Files, read_json
@@ -76,6 +76,12 @@ def find_renewable(host: Host) -> Certificate | None:
     return next((each for each in find_certificates(host, host.status().pid) if each.is_renewable), None)
 
 
+def admin_login_ends(layout: Layout) -> int:
+    """Return when the certificate in kubeadm's admin.conf expires, or 0 if there is none."""
+    logins = _read([layout.below(f"{kubeadm.ETC}/admin.conf")], Renewal.KUBEADM, layout=layout)
+    return next((login.ends for login in logins), 0)
+
+
 def is_rancher_server(host: Host) -> bool:
     """Return whether the target is a server of K3s or RKE2, whose start also renews the administrator's kubeconfig."""
     preset = presets.PRESETS.get(presets.preset_of(host.config.target) or "")
@@ -101,7 +107,8 @@ def _of_kubelet(layout: Layout, argv: Sequence[str]) -> list[Certificate]:
     if rotated.exists() and not kubeadm.is_managed(layout):
         client = rotated
     is_served = any(_settings_of(path).rotates_serving for path in kubelet_files(layout, argv))
-    serving = [directory / "kubelet-server-current.pem"] if is_served or "--rotate-server-certificates" in argv else []
+    is_served = is_served or is_on(argv, "--rotate-server-certificates")
+    serving = [directory / "kubelet-server-current.pem"] if is_served else []
     return list(_read([client, *serving], Renewal.KUBELET, layout=layout))
 
 
@@ -135,9 +142,13 @@ def _of_control_plane(host: Host, *, may_write: bool) -> list[Certificate]:
         return []
     files = control_plane_files(layout)
     has_own_ca = (pki_directory(layout) / "ca.key").exists()
+    names_etcd = _settings_of(kubeadm.manifest_path(layout, kubeadm.API_SERVER)).names_etcd
+    has_external_etcd = names_etcd and not kubeadm.manifest_path(layout, kubeadm.ETCD).exists()
     certificates = list(_read(dict.fromkeys(files.values()), Renewal.AUTHORITY))
     for path, ca in files.items():
-        renewal = Renewal.KUBEADM if has_own_ca and ca.with_suffix(".key").exists() else Renewal.EXTERNAL
+        is_skipped = ca.parent.name == "etcd" and has_external_etcd  # kubeadm does so even if it has that CA's key.
+        is_renewed = has_own_ca and ca.with_suffix(".key").exists() and not is_skipped
+        renewal = Renewal.KUBEADM if is_renewed else Renewal.EXTERNAL
         certificates += _read([path], renewal, issuers=[ca], layout=layout)
     return _with_loaded(host, certificates, files, may_write=may_write)
 
@@ -262,6 +273,7 @@ class _Settings(NamedTuple):
     rotates_serving: bool
     edgecore_certificate: str
     api_server_certificate: str
+    names_etcd: bool
 
 
 def _settings_of(path: Path | None) -> _Settings:
@@ -275,10 +287,12 @@ def _read_settings(path: Path | None, _version: object) -> _Settings:
     named = setting(user, "client-certificate", "")
     of_edgecore = setting(document, "modules.edgeHub.tlsCertFile", "") or "/etc/kubeedge/certs/server.crt"
     container = next(iter(setting(document, "spec.containers", [])), None)
+    command = list(map(str, setting(container, "command", [])))
     return _Settings(
         client_certificate=named,
         has_other_login=bool(user) and not (named or setting(user, "client-certificate-data", "")),
         rotates_serving=setting(document, "serverTLSBootstrap", False),
         edgecore_certificate=of_edgecore if setting(document, "modules.edgeHub.enable", True) else "",
-        api_server_certificate=flag(list(map(str, setting(container, "command", []))), "--tls-cert-file"),
+        api_server_certificate=flag(command, "--tls-cert-file"),
+        names_etcd=bool(flag(command, "--etcd-servers")),
     )

@@ -46,7 +46,7 @@ _VERIFIED = "verified"
 _REFUSED = "refused"
 _EDITS = "edits"
 """The names of the copies: an upgrade's snapshot, its last refused rollback, and what a rollback repeats."""
-_OF_KUBEADM = ("kubeadm-flags.env", "instance-config.yaml")
+_OF_KUBEADM = ("kubeadm-flags.env",)
 """kubeadm generates these for one version of the kubelet, also when somebody runs it by hand."""
 _MAX_TOTAL = 2 * 1024 * 1024
 _OF_ONE_TRY = (RemarkCode.SETTINGS_KEPT, RemarkCode.SETTINGS_UNDONE)

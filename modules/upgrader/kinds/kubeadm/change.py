@@ -12,7 +12,9 @@ from msgspec.structs import replace
 
 from beehive.api.objects.nodeupgradejob import ROLL_BACK
 from beehive.api.objects.reasons import ReasonCode
+from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
+from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
@@ -22,7 +24,7 @@ from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.host.execution.root_shell import RootShell
 from modules.upgrader.host.health.checks import ExplainedError
-from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes import certificates, kubeadm
 from modules.upgrader.host.kubernetes.copies import Copies
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.services.process import boot_id, uptime
@@ -106,6 +108,7 @@ class KubeadmChange(Part):
         if tool.is_control_plane:
             begun = kubeadm.Begun(tool.version, tool.applies)
             self.files.replace(kubeadm.begun_path(self.layout), msgspec.json.encode(begun))
+        old_login_ends = certificates.admin_login_ends(self.layout) if tool.is_control_plane else 0
         try:
             # The mark identifies kubeadm's processes after an interruption. `sync` flushes its files while it runs.
             self._run_keeping_log(lambda: tool.upgrade(mark(self._mark), self._copies.sync))
@@ -113,6 +116,8 @@ class KubeadmChange(Part):
             remember_copies(self.host, self._copies.made_by_kubeadm(), self.plan.to_version)
             self._copies.repair()
             self._copies.sync()
+        if 0 < old_login_ends < certificates.admin_login_ends(self.layout):
+            self.remark(RemarkCode.OLD_ADMIN_CONF, [rfc3339(old_login_ends)])
         # `snapshot` is a note for the job's status. The downtime counts from now, as the kubelet has kept running.
         note = "; ".join(filter(None, (f"ran {tool.command}", self.record.section(VersionSection).snapshot)))
         self.record = replace(

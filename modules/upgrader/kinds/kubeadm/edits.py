@@ -30,6 +30,7 @@ _BOOTSTRAP_FLAGS = ("--initial-cluster", "--initial-cluster-state")
 _TRUST_STORES = ("[etc-pki", "-ca-certificates]")
 """Parts of the names of the volumes that kubeadm adds if their directories exist, as they may by now."""
 _ENDPOINT = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint"
+_DEFAULT_PROBE_HOST = "127.0.0.1"
 _ANY_ADDRESS = "192.0.2.1"
 
 
@@ -108,12 +109,16 @@ def _of_manifests(tool: Kubeadm) -> Iterator[str]:
 
 
 def _is_by_kubeadm(difference: Difference, all_differences: Sequence[Difference]) -> bool:
-    """Return whether a difference may come from an earlier run of kubeadm, and not from an edit by hand."""
+    """Return whether a difference is a default or may come from kubeadm, and not from an edit by hand."""
     if difference.path == "spec.containers[etcd].image":
         # Each patch release of kubeadm may choose another etcd, and an upgrade never goes back to an older one.
         actual_repository, _, _ = str(difference.actual).rpartition(":")
         generated_repository, _, _ = str(difference.generated).rpartition(":")
         return actual_repository == generated_repository
+    if difference.path.endswith("Probe.httpGet.host"):  # kubeadm derives it from a `bind-address` in its ConfigMap.
+        return bool(difference.actual == _DEFAULT_PROBE_HOST)
+    if difference.path.endswith(".readOnly") and not (difference.actual or difference.generated):
+        return True  # False is the default.
     if any(part in difference.path for part in _TRUST_STORES):
         _, _, after_last_bracket = difference.path.rpartition("[")
         name, _, _ = after_last_bracket.partition("]")

@@ -217,8 +217,8 @@ class Packages:
             except UnavailableError as error:
                 if require_previous:
                     raise RejectedError(
-                        f"A rollback would need the installed {package}; add it to a repository or to the image, or "
-                        f"set the target's requireRollbackPackages to false. {error.reason}"
+                        f"A rollback would need the installed {package} ({error.reason.rstrip('.')})",
+                        "add it to a repository or to the image, or set the target's requireRollbackPackages to false",
                     ) from None
                 missing.append(package)
         transaction = replace(plan, previous=tuple(previous), missing=tuple(missing), overwrites=overlap.paths)

@@ -57,6 +57,25 @@ def test_certificate_without_its_cas_key_is_external(tmp_path, key, renewals):
     assert days_left(tmp_path, "kubernetes").keys() == {"authority", *renewals}
 
 
+@pytest.mark.parametrize(("has_member", "renewals"), [(True, {"kubeadm"}), (False, {"kubeadm", "external"})])
+def test_certificates_of_an_external_etcd_are_external_even_with_their_cas_key(tmp_path, has_member, renewals):
+    lay_control_plane(tmp_path, 20)
+    api_server = b"spec: {containers: [{command: [kube-apiserver, '--etcd-servers=https://192.0.2.9:2379']}]}"
+    write(tmp_path, "etc/kubernetes/manifests/kube-apiserver.yaml", api_server)
+    if has_member:
+        write(tmp_path, "etc/kubernetes/manifests/etcd.yaml", b"spec: {}")
+
+    assert days_left(tmp_path, "kubernetes").keys() == {"authority", *renewals}
+
+
+@pytest.mark.parametrize(("value", "expected"), [("", True), ("=true", True), ("=false", False)])
+def test_flag_that_rotates_the_serving_certificate_may_have_a_value(tmp_path, value, expected):
+    write(tmp_path, "var/lib/kubelet/pki/kubelet-server-current.pem", pair(10)[0])
+
+    with running(f"--rotate-server-certificates{value}") as kubelet:
+        assert ("kubelet" in days_left(tmp_path, "kubelet", kubelet.pid)) == expected
+
+
 def test_renewal_counts_only_once_the_scheduler_has_restarted(tmp_path):
     lay_control_plane(tmp_path, 20)
     flag = f"--kubeconfig={tmp_path}/etc/kubernetes/scheduler.conf"
