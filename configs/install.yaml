@@ -1189,6 +1189,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer
@@ -2193,6 +2195,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer
@@ -3207,6 +3211,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer
@@ -4417,6 +4423,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer
@@ -8457,6 +8465,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer

@@ -982,6 +982,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer
@@ -1996,6 +1998,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer

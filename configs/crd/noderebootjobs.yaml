@@ -1146,6 +1146,8 @@ spec:
                           type: array
                           items:
                             type: string
+                          maxItems: 5000
+                          x-kubernetes-list-type: atomic
                         moreNodes:
                           description: The number of further nodes.
                           type: integer

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from beehive.api.values.field_limits import max_items, one_of
 from beehive.api.values.field_types import Count, RareCount
+from beehive.api.values.limits import MAX_NODES
 
 OBSTACLE = "Obstacle"
 NOT_CHECKED = "NotChecked"
@@ -31,7 +32,7 @@ class Finding(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """What was found on the first of the nodes, and its remedy."""
     details: Annotated[tuple[str, ...], max_items(MAX_DETAILS)] = ()
     """Further lines from that node, such as what kubeadm has printed."""
-    nodes: tuple[str, ...] = ()
+    nodes: Annotated[tuple[str, ...], max_items(MAX_NODES)] = ()
     """The names of the nodes, as far as the object has room."""
     more_nodes: RareCount = 0
     """The number of further nodes."""

@@ -29,6 +29,7 @@ from beehive.api.objects.rehearsal import (
 )
 from beehive.api.objects.waits import WaitCode, wait_of
 from beehive.api.validation.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
+from beehive.api.values.limits import MAX_NODES
 from beehive.environment import parse_time, rfc3339
 from modules.rules.agent_versions import REHEARSES
 from modules.rules.selection import selected
@@ -167,7 +168,7 @@ def _fitted(groups: list[Finding], job: NodeUpgradeJob) -> tuple[Finding, ...]:
     bare = [replace(group, nodes=(), more_nodes=len(group.nodes)) for group in groups]
     room = MAX_OBJECT_SIZE - RESERVE - base_size(job.spec, job.metadata) - json_size(bare)
     share = min(1.0, max(0, room) / json_size([group.nodes for group in groups]))
-    counts = (max(1, int(len(group.nodes) * share)) for group in groups)
+    counts = (max(1, min(MAX_NODES, int(len(group.nodes) * share))) for group in groups)
     return tuple(
         replace(group, nodes=group.nodes[:count], more_nodes=len(group.nodes) - count)
         for group, count in zip(groups, counts, strict=True)
