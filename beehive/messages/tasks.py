@@ -252,6 +252,8 @@ class PrefetchTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pref
     """0, unless this is the check before the drain of an attempt."""
     rehearses: bool | UnsetType = UNSET
     """Whether the host runs the whole of `Check`, and reports all its obstacles. It still changes nothing."""
+    precedes_drain: bool | UnsetType = UNSET
+    """In a rehearsal, whether the node is to be drained. Objections about its Pods count only after that."""
 
 
 class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.prefetch-report"):

@@ -90,7 +90,9 @@ class Prefetcher:
         with scope:
             async with self._files:
                 if task.rehearses:
-                    done, findings = await rehearse(step, partial(self._perform, task, step))
+                    done, findings = await rehearse(
+                        step, partial(self._perform, task, step), precedes_drain=bool(task.precedes_drain)
+                    )
                 else:
                     done = await self._perform(task, step)
             if scope.cancel_called:

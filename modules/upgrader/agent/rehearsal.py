@@ -21,9 +21,11 @@ from modules.upgrader.redaction import MAX_REASON
 _NOTHING_TO_DO = (*SKIP_CODES, ReasonCode.UNCHANGED, ReasonCode.REBOOT_NOT_REQUIRED, ReasonCode.NO_SUCH_TARGET)
 
 
-async def rehearse(task: RunStep, check: Callable[[], Awaitable[StepDone]]) -> tuple[StepDone, tuple[Finding, ...]]:
+async def rehearse(
+    task: RunStep, check: Callable[[], Awaitable[StepDone]], *, precedes_drain: bool
+) -> tuple[StepDone, tuple[Finding, ...]]:
     """Return the result with which the real check would end, and the findings in the order of the checks."""
-    with obstacles.rehearsing() as collected:
+    with obstacles.rehearsing(precedes_drain=precedes_drain) as collected:
         done = await check()
     limit = MAX_REASON if task.attempt else MAX_MESSAGE_LENGTH  # The refusal of an attempt goes into its entry.
     results = [*(step_done(task, outcome_of_error(error, task, limit=limit)) for error in collected.errors), done]

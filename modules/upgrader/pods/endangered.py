@@ -6,6 +6,7 @@ Neither check applies to a rollback, which the caller knows, nor to a program th
 from beehive.api.values.version import numbers
 from beehive.errors import RejectedError
 from beehive.text import shortened
+from modules.upgrader.host.health.obstacles import precedes_drain
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system.reboots import BlockedError
 from modules.upgrader.pods.model import Desired
@@ -23,7 +24,7 @@ def _witness_of(host: Host) -> Witness | None:
 def check_held(host: Host) -> None:
     """Raise BlockedError if EdgeCore holds a Pod. After a restart, its release would end all other Pods."""
     witness = _witness_of(host)
-    if witness is None or not witness.is_edgecore:
+    if witness is None or not witness.is_edgecore or precedes_drain():
         return
     if names := sorted(pod.name for pod in witness.desired().assigned or () if pod.is_held and pod.is_active):
         raise BlockedError(

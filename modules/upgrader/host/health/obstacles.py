@@ -17,14 +17,15 @@ class Collected(NamedTuple):
 
     errors: list[Exception]
     unchecked: list[str]
+    precedes_drain: bool
 
 
 _collected: ContextVar[Collected | None] = ContextVar("obstacles", default=None)
 
 
 @contextlib.contextmanager
-def rehearsing() -> Iterator[Collected]:
-    collected = Collected([], [])
+def rehearsing(*, precedes_drain: bool) -> Iterator[Collected]:
+    collected = Collected([], [], precedes_drain)
     token = _collected.set(collected)
     try:
         yield collected
@@ -34,6 +35,12 @@ def rehearsing() -> Iterator[Collected]:
 
 def is_rehearsal() -> bool:
     return _collected.get() is not None
+
+
+def precedes_drain() -> bool:
+    """Return whether the host's present Pods will have been evicted by the time of the real check."""
+    collected = _collected.get()
+    return collected is not None and collected.precedes_drain
 
 
 class _Independent:

@@ -16,6 +16,7 @@ from modules.upgrader.attempt.result import REVERT_REASON
 from modules.upgrader.attempt.state_machine import withdraw
 from modules.upgrader.attempt.transitions import Fact
 from modules.upgrader.host.health import preflight
+from modules.upgrader.host.health.obstacles import precedes_drain
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import edgecore_start
 from modules.upgrader.host.layout import Layout
@@ -69,7 +70,8 @@ def preview(host: Host, config: ConfigPlan, version: str) -> Preview:
     comparison = Comparison(before, after, edit.requested, () if config.restores else config.fields.values())
     restarts = edit.before != edit.after or not comparison.is_in_use()
     if restarts:
-        check_pods(host, config, edit)
+        if not precedes_drain():
+            check_pods(host, config, edit)
         check_start(host, config, edit)
         if not config.restores:
             endangered.check_held(host)

@@ -108,7 +108,7 @@ class HostQueries(PreparationStep):
         job = self._cache.states[owner.uid].job
         task = PrefetchTask(job=job.metadata.name, uid=owner.uid, spec=spec_for(job, node, self._cache.nodes.get(node)))
         rehearses = self._is_checked_first(job, node, owner) and self._cache.fleet().rehearses(node)
-        return replace(task, attempt=owner.attempt, rehearses=True) if rehearses else task
+        return replace(task, attempt=owner.attempt, rehearses=True, precedes_drain=True) if rehearses else task
 
     async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
         """Record a host's answer. Return whether the report belongs to a query."""

@@ -66,11 +66,14 @@ class Rehearser(Feature):
         state = self._cache.unsettled.get(uid)
         return state is not None and state.open and not state.stopped
 
+    def _drain_of(self, job: NodeUpgradeJob, name: str) -> Drain | None:
+        node = self._cache.nodes.get(name)
+        return drain_of(job.spec, node, with_kubelets=job.status.drains_kubelets) if disrupts(job.spec, node) else None
+
     def _find_of_pods(self, job: NodeUpgradeJob, name: str) -> list[Finding] | None:
         """Return what speaks against the node's drain, or None while that is being looked up."""
-        node = self._cache.nodes.get(name)
-        drain = drain_of(job.spec, node, with_kubelets=job.status.drains_kubelets)
-        if drain is None or not disrupts(job.spec, node):
+        drain = self._drain_of(job, name)
+        if drain is None:
             return []
         result = self._pods.get((job.metadata.uid, name), partial(self._list_pods, name, drain))
         return result.value if isinstance(result, Ok) else None
@@ -119,7 +122,8 @@ class Rehearser(Feature):
         if due is Due.SENDING and self._cache.fleet().rehearses(node):
             meta = question.job.metadata
             spec = spec_for(question.job, node, self._cache.nodes.get(node))
-            task = PrefetchTask(job=meta.name, uid=meta.uid, spec=spec, rehearses=True)
+            is_drained = self._drain_of(question.job, node) is not None
+            task = PrefetchTask(job=meta.name, uid=meta.uid, spec=spec, rehearses=True, precedes_drain=is_drained)
             await self._term.dispatcher.prefetch(node, task)
         self._timer.soon(question.repetition.resend_at)
 

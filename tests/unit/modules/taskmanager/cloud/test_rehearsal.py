@@ -142,6 +142,7 @@ async def test_node_that_refuses_is_neither_cordoned_nor_drained(cluster):
         assert phases(cluster.status()) == {"a": "Failure/CheckFailed", "b": "InProgress"}
         assert cluster.status().logs[0].lines == ("spec.hostNetwork",)
         assert cluster.started() == ["b#1"]
+        assert cluster.questions()["b"].precedes_drain
 
 
 @pytest.mark.virtual_time

@@ -10,6 +10,7 @@ from modules.upgrader.agent import pod_health
 from modules.upgrader.attempt import pod_probe
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.host.health.obstacles import rehearsing
 from modules.upgrader.host.kubernetes.kubelet_limits import Figure, KubeletLimits
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.pods import admission, endangered, rules
@@ -369,6 +370,17 @@ def with_static_pod(witness, volume, uid=""):
     manifest = described(metadata={"uid": uid}, spec={"volumes": [{"name": "data", **volume}]})
     witness.static = lambda: [manifest]
     witness.pods = lambda: Desired([], [])
+
+
+def test_held_pod_counts_only_after_a_drain(observe):
+    witness = observe(running())
+    witness.pods = with_held_pod()
+
+    with rehearsing(precedes_drain=True):
+        endangered.check_held(witness.node)
+
+    with rehearsing(precedes_drain=False), pytest.raises(UnavailableError, match="holds Pod shop/next"):
+        endangered.check_held(witness.node)
 
 
 def test_held_pod_postpones_an_upgrade_until_it_is_released(observe):
