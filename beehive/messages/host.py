@@ -217,8 +217,8 @@ class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tru
     from_version: str
     to_version: str
     result: str
-    """For an upgrade, `upgrade_success`, `upgrade_failed_rollback_success` or `upgrade_failed_rollback_failed`. For a
-    requested rollback, `rollback_success` or `rollback_failed`.
+    """For an upgrade, `upgrade_success`, `upgrade_failed`, `upgrade_failed_rollback_success` or
+    `upgrade_failed_rollback_failed`. For a requested rollback, `rollback_success` or `rollback_failed`.
     """
     reason: str = ""
     at: float = 0.0

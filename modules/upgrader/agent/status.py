@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from beehive.api.objects.remarks.codes import is_still_failing
 from beehive.errors import BeehiveError
 from beehive.messages.host import (
     HostState,
@@ -120,6 +121,8 @@ def _result(record: Record) -> str:
     remaining cases are another requested rollback, and the automatic one after a failed upgrade.
     """
     assert record.result
+    if is_still_failing(record.result.remarks):
+        return "upgrade_failed"  # The change stays, because the host was no better before it.
     if record.result.step == "Upgrade":
         return "rollback_success" if record.plan.operation.is_rollback_job else "upgrade_success"
     if record.plan.operation.is_rollback_job:

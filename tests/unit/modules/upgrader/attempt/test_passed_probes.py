@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
-from beehive.messages.host import HostDescribed
+from beehive.messages.host import GetHostState, HostDescribed
 from beehive.messages.uplink import CloudReached
 from modules.upgrader.config import Probe, Probing
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program
@@ -64,6 +64,8 @@ async def test_release_that_does_not_repair_the_probe_stays_and_is_no_success(ed
 
     assert warnings(ended) == {"StillFailing": ("ready",)}
     assert host.runs() == FIX
+    async with alone(upgrader(host)) as peers:
+        assert (await peers.ask(GetHostState(), 30)).last.result == "upgrade_failed"
     assert await settled_health(host) == "Unhealthy"
 
 
