@@ -22,7 +22,7 @@ from tests.support.cluster.kubeedge import NEW, OLD, BeehiveCloud, CloudCore
 from tests.support.cluster.node import Node
 from tests.support.cluster.shop import Shop
 
-GOAL = Goal("downtime, Beehive / KubeEdge", "Beehive", "KubeEdge", 1.0, at_least=False)
+GOAL = Goal("downtime, Beehive / KubeEdge", "Beehive", "KubeEdge", 0.8, at_least=False)
 _PODS, _SHOP = "http://127.0.0.1:10350/pods", '"name":"shop"'
 _SETTLE = 10.0
 """Seconds after which a started EdgeCore has done any harm to the Pod, and one that crashes has done so."""
