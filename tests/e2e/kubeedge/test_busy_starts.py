@@ -70,7 +70,7 @@ def coming_and_going(pods, edge):
     """
     has_ended = threading.Event()
     container = {"name": "idle", "image": IMAGE, "volumeMounts": [{"name": "absent", "mountPath": "/absent"}]}
-    volumes = [{"name": "absent", "configMap": {"name": "absent"}}]
+    volumes = [{"name": "absent", "hostPath": {"path": "/absent", "type": "Directory"}}]
     spec = {"nodeName": edge.name, "hostNetwork": True, "containers": [container], "volumes": volumes}
     spec |= {"automountServiceAccountToken": False}
 
