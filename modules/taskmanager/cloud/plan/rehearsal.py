@@ -53,7 +53,7 @@ _GATES = (eligible, gates.not_held, gates.reachable, one_host, agent_understands
 """The gates that a node must pass for its host to be asked."""
 _ABSENCES: Mapping[str, str] = {codes.NOT_CONNECTED: "it is not connected", codes.NOT_READY: "its Node is not Ready"}
 _WORD = re.compile(r"[\w.-]+")
-_AMOUNT = re.compile(r"\d[\d.,]* ?(?:%|[kKMGT]i?B\b|bytes\b)")
+_AMOUNT = re.compile(r"\d[\d.,]{0,20} ?(?:%|[kKMGT]i?B\b|bytes\b)")
 
 
 def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
