@@ -166,7 +166,7 @@ async def test_replaced_box_is_ended_on_every_hub_and_under_the_next_leader(tmp_
         third, fourth = await both.add_hub(), await both.add_hub()
         assert (await closed(await both.connect(third, "edge-a"))).rcvd.reason == ENDED
         assert both.peers.all_of(NodeOnline) == []
-        with pytest.raises(RejectedError, match="another box has replaced"):
+        with pytest.raises(RejectedError, match=ENDED):
             await fourth.join("edge-a", tmp_path / "edge-a")
         async with await raw(third.server, tmp_path / "spare"):
             assert (await both.peers.receive(NodeOnline)).identity == online.identity

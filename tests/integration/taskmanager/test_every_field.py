@@ -316,6 +316,24 @@ def test_minimal_example(fleet):
     assert fleet.versions() == [NEW, NEW]
 
 
+@covers("rehearse.nodeNames", *(f"rehearse.{field}" for field in SELECTOR))
+@pytest.mark.root
+def test_rehearsal_checks_the_selected_hosts_and_changes_none(fleet):
+    uncritical = [{"key": "tier", "operator": "NotIn", "values": ["critical"]}]
+    selector = {"matchLabels": {"region": "north"}, "matchExpressions": uncritical}
+    starts = [host.starts() for host in fleet.hosts.values()]
+    for name, nodes, count in (
+        ("named", {"nodeNames": list(fleet.hosts)}, 2),
+        ("selected", {"labelSelector": selector}, 1),
+    ):
+        head = {"apiVersion": f"{GROUP}/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": name}}
+        fleet.apply(head | {"spec": {"version": NEW, "rehearse": nodes}})
+        wait_until(lambda: "completionTime" in fleet.status(), "The end of the rehearsal", 90, fleet.cloud)
+        found = fleet.status()["rehearsal"]
+        assert (found["total"], found["passed"], found["blocked"]) == (count, count, 0), found
+    assert [host.starts() for host in fleet.hosts.values()] == starts
+
+
 @pytest.mark.exhaustive
 @covers("checkItems", example="as-kubeedge.yaml")
 def test_kubeedge_style_example(fleet):
