@@ -6460,9 +6460,9 @@ spec:
                   - name
                 x-kubernetes-list-type: atomic
               earlierStages:
-                description: The stages with which a release before 0.10.0 began this
-                  revision. They get no default soak, and all stays the only stage
-                  of a spec without any.
+                description: The stages with which a release without default soaks
+                  began this revision. They get no such soak, and all stays the only
+                  stage of a spec without any.
                 type: array
                 items:
                   type: string

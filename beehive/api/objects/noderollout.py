@@ -558,8 +558,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     stages: Annotated[tuple[StageStatus, ...] | None, ATOMIC] = None
     """A row for each stage."""
     earlier_stages: tuple[str, ...] | None = None
-    """The stages with which a release before 0.10.0 began this revision. They get no default soak, and all stays the
-    only stage of a spec without any."""
+    """The stages with which a release without default soaks began this revision. They get no such soak, and all stays
+    the only stage of a spec without any."""
     conditions: Conditions | None = None
     """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux. With follow, also SourceAvailable.
     NeedsAttention appears once it has needed a person."""
