@@ -1,6 +1,7 @@
 """The quick start, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
 
-The tests share one installation. Each leaves edge-7 and edge-8 at the old version, and the last one uninstalls Beehive.
+The tests share one installation. Up to those of the drain, each leaves edge-7 and edge-8 at the old version. The last
+one uninstalls Beehive.
 """
 
 import contextlib
@@ -268,8 +269,8 @@ def pods_on(cluster, node, *selection):
     return {pod["metadata"]["name"] for pod in pods}
 
 
-def start_drain(cluster, workstation, name, node, *values):
-    """Allow drains, and create a job whose version has no image. It fails its check once the node is drained."""
+def allow_drains(cluster, workstation, node, *values):
+    """Allow drains, and return a function that creates a job which drains the node."""
     chart = "beehive configs/helm/beehive --namespace kubeedge --reset-then-reuse-values --wait"
     workstation.type(f"helm upgrade {chart} --set {','.join(('allowDrain=true', *values))}")
     account = ("--as", "system:serviceaccount:kubeedge:beehive")
@@ -277,27 +278,32 @@ def start_drain(cluster, workstation, name, node, *values):
     wait_until(lambda: cluster.api.succeeds(*may_evict), "the permission applies", 60, pause=1)
     is_minor = not cluster.api.get("node", node)["status"]["nodeInfo"]["kubeletVersion"].startswith("v1.34.")
     drain = {"skipDrain": False} if is_minor else {"drain": {}}  # A new minor version drains by default.
-    return lambda: cluster.create_job(name, target="kubelet", version="v1.34.8", image=IMAGE, nodeNames=[node], **drain)
+    spec = {"target": "kubelet", "image": IMAGE, "nodeNames": [node], **drain}
+    return lambda name, version: cluster.create_job(name, version=version, **spec)
 
 
 def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation, containers, record_property):
-    create_job = start_drain(cluster, workstation, "drain", "edge-8")
+    create_job = allow_drains(cluster, workstation, "edge-8")
     labels, pinned = {"app": "web"}, {"kubernetes.io/hostname": "edge-8"}
     pod = {"nodeSelector": pinned, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": PAUSE}]}
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
     cluster.api.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
     cluster.api.kubectl("rollout", "status", "deploy/web", "--timeout=240s")
-    cluster.api.kubectl("create", "pdb", "keep-web", "--selector=app=web", "--min-available=1")
     (web,) = pods_on(cluster, "edge-8")
-    create_job()
+    create_job("no-image", "v1.34.8")
+    cluster.wait_for_job("no-image", "Failure")
+    assert cluster.entries("no-image")["edge-8"]["reasonCode"] == "CheckFailed"
+    assert pods_on(cluster, "edge-8") == {web}, "the node is checked before it is drained"
+    cluster.api.kubectl("create", "pdb", "keep-web", "--selector=app=web", "--min-available=1")
+    create_job("drain", f"v{NEW}")
     blocked = f"Pod default/{web} cannot be evicted: The disruption budget keep-web needs 1 healthy pods"
     wait_until(lambda: blocked in workstation.type("beehive job describe drain"), "the budget is named", 120, pause=1)
     record_property("transcript", workstation.type("beehive job describe drain"))
     planned = workstation.type("beehive job plan --target kubelet --version v1.34.8 --nodes edge-8 --drain || true")
     assert "default/keep-web needs 1 of 1 Pods" in " ".join(planned.split())
     cluster.api.kubectl("delete", "pdb", "keep-web")
-    cluster.wait_for_job("drain", "Failure")
-    assert cluster.entries("drain")["edge-8"]["reasonCode"] == "CheckFailed"
+    cluster.wait_for_job("drain", "Completed")
+    assert cluster.entries("drain")["edge-8"]["phase"] == "Successful"
     assert web not in pods_on(cluster, "edge-8")
     cluster.api.kubectl("delete", "deploy", "web")
 
@@ -310,13 +316,13 @@ def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstatio
     edge.receive(workstation.clone / "beehive.tar")
     edge.type(containerd)
     cluster.api.kubectl("cordon", "cloud-1", "edge-7", "edge-8")
-    create_job = start_drain(cluster, workstation, "self", "edge-9", "allowEdgeNodes=true")
+    create_job = allow_drains(cluster, workstation, "edge-9", "allowEdgeNodes=true")
     wait_until(lambda: not pods_on(cluster, "cloud-1", *own), "both replicas run on edge-9", 240, pause=1)
     cluster.api.kubectl("uncordon", "cloud-1")
     wait_until(lambda: pods_on(cluster, "edge-9", *own[:3], "beehive/role=leader"), "one leads", 120, pause=1)
-    create_job()
-    cluster.wait_for_job("self", "Failure")
-    assert cluster.entries("self")["edge-9"]["reasonCode"] == "CheckFailed"
+    create_job("self", f"v{NEW}")
+    cluster.wait_for_job("self", "Completed")
+    assert cluster.entries("self")["edge-9"]["phase"] == "Successful"
     assert (len(pods_on(cluster, "cloud-1", *own)), pods_on(cluster, "edge-9", *own)) == (2, set())
     cluster.api.kubectl("uncordon", "edge-7", "edge-8")
 
