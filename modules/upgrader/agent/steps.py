@@ -106,9 +106,8 @@ class StepRunner:
         """Return for how long the verification may wait for the cloud."""
         host = self._host
         is_verified = row_for(host.layout, self._task.spec.work).scope != "machine"
-        if is_verified and starts_only_with_link(
-            host
-        ):  # Both starts may use up their time, which the job's covers once.
+        if is_verified and starts_only_with_link(host):
+            # Both starts may use up their time, which the job's covers once.
             return lost_link.MAX_WAIT + self._task.spec.timeout_seconds + host.config.start_timeout
         needs_cloud = is_verified and not all(probe.is_local for probe in host.probes(host.status()))
         return lost_link.MAX_WAIT + host.config.probing.timeout if needs_cloud else 0.0

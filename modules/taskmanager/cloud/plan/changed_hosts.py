@@ -116,9 +116,8 @@ def _judge_entry(
     if successor or node is None or not _runs_version(job, node, context):
         why = f"job {successor} has taken it over" if successor else "the host no longer has that change"
         reason = codes.one_line(f"it was unhealthy after the change, and {why}")
-        return replace(
-            entry, phase=FAILURE, reason_code=codes.NODE_UNHEALTHY, reason=reason
-        ) if is_counted else entry, ""
+        failed = replace(entry, phase=FAILURE, reason_code=codes.NODE_UNHEALTHY, reason=reason)
+        return (failed if is_counted else entry), ""
     if hold_of(node) is not None:
         finding = _WORKS
     elif context.taken_by_other(entry.node_name, job):
@@ -126,9 +125,9 @@ def _judge_entry(
     else:
         finding = _examine(job, entry, node, context)
     counts = bool(finding.text) and (finding.is_certain or is_counted)
-    return entry if counts == is_counted else replace(
-        entry, reason_code=codes.UNHEALTHY if counts else ""
-    ), finding.text
+    if counts != is_counted:
+        entry = replace(entry, reason_code=codes.UNHEALTHY if counts else "")
+    return entry, finding.text
 
 
 def _runs_version(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:

@@ -89,13 +89,7 @@ def _hear(name: str, job: NodeUpgradeJob, since: float, context: PlanContext) ->
         return _Testimony.NO_OUTAGE if has_own_cause else _Testimony.OUTAGE
     if health.asked_at >= since:
         return _Testimony.NO_OUTAGE
-    question = WatchHealth(
-        job=job.metadata.name,
-        uid=job.metadata.uid,
-        target=job.spec.target or "",
-        sent_at=context.now,
-        seconds=0.0,
-        needs_answer=True,
+    context.once(
+        (WatchHealth, job.metadata.uid, name), lambda: context.request_health(job, name, job.spec.target or "")
     )
-    context.once((WatchHealth, job.metadata.uid, name), lambda: context.health_requests.append((name, question)))
     return _Testimony.UNASKED

@@ -222,7 +222,8 @@ def wait_for_peers(
     return Wait(
         WaitCode.CONTROL_PLANE,
         f"etcd may need it for its quorum, because control-plane node {down[0]} is not Ready",
-        remedy=f"repair {down[0]}; if it has left the cluster and etcd for good, run `kubectl delete node {down[0]}`",
+        remedy=f"repair {down[0]}; if it has permanently left the cluster and etcd, "
+        f"run `kubectl delete node {down[0]}`",
     )
 
 
