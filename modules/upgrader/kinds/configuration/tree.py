@@ -181,7 +181,7 @@ def _masked(keys: Keys, value: Any) -> Any:
         return [_masked((*keys, at), inner) for at, inner in enumerate(value)]
     is_secret = _SECRET.search(show(keys)) and not _NOT_SECRET.search(show(keys))
     if is_secret and value != "" and not isinstance(value, bool):
-        return "[removed]"
+        return "[hidden]"
     return without_secrets(one_line(value)) if isinstance(value, str) else value
 
 
@@ -198,4 +198,4 @@ def disclosed(keys: Keys, value: Any, root: str, given: Collection[str] = ()) ->
     is_text = isinstance(value, str | bytes) and bool(value)
     if not is_text or any(str(value) in text for text in given):
         return value
-    return "[removed]" if type_at(root, keys) == ANY else value
+    return "[hidden]" if type_at(root, keys) == ANY else value

@@ -201,9 +201,9 @@ def test_secrets_are_masked():
     }
     assert changes(update(FILE, fields, EDGECORE)) == (
         "modules.edgeHub.tlsPrivateKeyFile: /etc/kubeedge/certs/server.key -> /etc/key [default -> file]",
-        'modules.edgeHub.token: "" -> [removed] [file]',
+        'modules.edgeHub.token: "" -> [hidden] [file]',
         "modules.eventBus.mqttServerExternal: tcp://127.0.0.1:1883 -> tcp://me:[removed]@broker [default -> file]",
-        "modules.eventBus.mqttPassword: (not set) -> [removed] [default -> file]",
+        "modules.eventBus.mqttPassword: (not set) -> [hidden] [default -> file]",
     )
 
 

@@ -46,7 +46,7 @@ def test_k3s_gets_a_drop_in_and_its_secrets_are_masked(tmp_path):
     path, settings, changes = edit(tmp_path, "k3s", {K3S: "agent-token: old\n"}, fields, config_fields=allowed)
     assert path == f"{K3S}.d/99-beehive.yaml"
     assert settings == fields | {"node-label+": ["a=b", "c=d"], "debug": True}
-    assert changes[0] == "agent-token: [removed] -> [removed] [config.yaml -> 99-beehive.yaml]"
+    assert changes[0] == "agent-token: [hidden] -> [hidden] [config.yaml -> 99-beehive.yaml]"
 
 
 @pytest.mark.parametrize(

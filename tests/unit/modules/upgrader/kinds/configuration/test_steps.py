@@ -144,5 +144,5 @@ def test_dry_run_shows_each_field_and_touches_nothing(edge: Make, capsys) -> Non
     assert (keadm(host, *command, "--dry-run"), keadm(host, *command)) == (0, 2)
     printed = capsys.readouterr().out
     assert f"{HEARTBEAT}: 15 -> 30 [edgecore.yaml]" in printed
-    assert "token: (not set) -> [removed] [default -> edgecore.yaml]" in printed
+    assert "token: (not set) -> [hidden] [default -> edgecore.yaml]" in printed
     assert (path.read_text(), host.starts()) == (FILE, starts)
