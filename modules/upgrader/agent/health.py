@@ -407,7 +407,7 @@ class HealthMonitor:
         needs_answer = question is not None and question != followed.answered
         is_watched = needs_answer or now < self._watched_until.get(name, 0.0)
         failure = target.observe(now, is_watched=is_watched, is_verified=has_just_changed, version=counts.version)
-        followed.pod_doubt = followed.pods.find_doubt() if is_watched else None
+        followed.pod_doubt = followed.pods.find_doubt(now) if is_watched else None
         if was_in_grace or target.runs != earlier_runs:
             self._steady_since = now
         exits = self._count_ends(followed, counts, host, is_excused=was_in_grace)

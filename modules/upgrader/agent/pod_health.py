@@ -1,6 +1,7 @@
 """What the agent does for the Pods between two changes: it watches them during a soak."""
 
 import contextlib
+import math
 
 from beehive.api.nodes.inventory import MAX_HEALTH_TEXT
 from beehive.errors import UnavailableError
@@ -9,32 +10,74 @@ from modules.upgrader.attempt.pod_probe import PodProbeSection
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.host.host import Host
 from modules.upgrader.pods import rules
-from modules.upgrader.pods.model import Scene
+from modules.upgrader.pods.model import Baseline, Pod, Scene
 from modules.upgrader.pods.rules import Disturbance, State
 from modules.upgrader.pods.witness import Witness, find_witness, is_probed
 
 _TERMS = rules.Terms(settle=0.0, calm=rules.CALM_AGE, pause=330.0)
 """A kubelet delays the restart of a container by up to five minutes, whatever its exit code."""
+_START_SECONDS = 120.0
+"""How long a new Pod may take to get a container, and how often the Node's Pods are listed to find new ones."""
+
+
+class _NewPods:
+    """Finds a change that leaves the running Pods alone, and lets no other one start.
+
+    The runtime knows nothing of a Pod without a sandbox. A Pod may also lack a volume or an image by its own fault,
+    so one that starts clears the change. A Pod in the host's network shows nothing about the others' network.
+    """
+
+    def __init__(self, before: PodProbeSection) -> None:
+        self._known = {*before.pod_baseline.assigned, *before.steady_pods}
+        self._has_started = self._has_network = False
+        self._next_look = -math.inf
+        self._waiting_since: dict[str, float] = {}
+        self._late: list[str] = []
+
+    def find_doubt(self, witness: Witness, now: float) -> str | None:
+        """Name the Pods that do not start. Raises UnavailableError."""
+        if not self._has_network and (self._late or now >= self._next_look):
+            self._next_look = now + _START_SECONDS
+            self._look(witness.observe({}), now)
+        return f"new {rules.name_pods(self._late)} did not start" if self._late else None
+
+    def _look(self, scene: Scene, now: float) -> None:
+        if scene.desired.assigned is None:
+            return
+        new = {pod.metadata.uid: pod for pod in scene.desired.assigned if pod.metadata.uid not in self._known}
+        started = [new[uid] for uid, pod in scene.running.items() if uid in new and pod.has_run]
+        self._has_started |= bool(started)
+        self._has_network |= any(not pod.spec.host_network for pod in started)
+        waiting = {uid: pod for uid, pod in new.items() if self._should_start(pod) and not rules.is_pulling(pod, scene)}
+        self._waiting_since = {uid: self._waiting_since.get(uid, now) for uid in waiting}
+        late = (uid for uid, since in self._waiting_since.items() if now - since >= _START_SECONDS)
+        self._late = sorted(waiting[uid].name for uid in late)
+
+    def _should_start(self, pod: Pod) -> bool:
+        is_cleared = self._has_started if pod.spec.host_network else self._has_network
+        return pod.is_active and not (is_cleared or pod.is_mirror or pod.is_held)
 
 
 class PodHealth:
-    """Follows the Pods that have come through a target's last change."""
+    """Follows the Pods that have come through a target's last change, and those that the Node gets afterwards."""
 
     def __init__(self, host: Host, change: Record | None) -> None:
         self._host = host
         section = change.section(PodProbeSection) if change and is_probed(host) else PodProbeSection()
         self._pods = section.steady_pods
         self._baseline = section.pod_baseline
+        self._new = _NewPods(section) if section.pod_baseline != Baseline() else None
         self._witness: Witness | None = None
 
-    def find_doubt(self) -> str | None:
-        """Describe the Pods that have stopped or keep crashing. Blocks."""
-        if not self._pods:
+    def find_doubt(self, now: float) -> str | None:
+        """Describe the Pods that have stopped, keep crashing or do not start. Blocks."""
+        if not (self._pods or self._new):
             return None
         self._witness = self._witness or find_witness(self._host)
         with contextlib.suppress(UnavailableError):
             if self._witness:
-                return self._compare(self._witness)
+                doubt = self._compare(self._witness) or (self._new and self._new.find_doubt(self._witness, now))
+                return shortened(doubt, MAX_HEALTH_TEXT) if doubt else None
         return "the container runtime does not list the Pods"
 
     def _compare(self, witness: Witness) -> str | None:
@@ -49,7 +92,7 @@ class PodHealth:
             for key, pod in watched.items()
             if key in at_fault or pod.awaits_successor or not rules.has_ended(pod, scene)
         }
-        return shortened(rules.describe(faults), MAX_HEALTH_TEXT) if faults else None
+        return rules.describe(faults) if faults else None
 
     def _needs_explanation(self, scene: Scene) -> bool:
         """Return whether a watched Pod is disturbed, or the runtime has a Pod that may be an awaited successor."""

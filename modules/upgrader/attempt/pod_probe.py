@@ -50,9 +50,10 @@ def verified_containers(layout: Layout) -> set[str]:
 def _observe(witness: Witness, layout: Layout) -> PodProbeSection:
     """Return the Pods that run steadily now. Raises UnavailableError if they could not be judged later."""
     steady = witness.steady(verified_containers(layout))
-    if not steady:
+    desired = witness.desired()
+    if not steady and desired.assigned is None:
         return PodProbeSection()
-    return PodProbeSection(steady, admission.baseline_of(steady, witness.desired(), witness.read_node()))
+    return PodProbeSection(steady, admission.baseline_of(steady, desired, witness.read_node()))
 
 
 def _check_placement(host: Host, witness: Witness, pods: PodProbeSection, *, changes_program: bool) -> list[str]:
@@ -125,7 +126,7 @@ class PodProbe(Part):
             keadm_log.warning("probe %s already fails and is ignored: %s", PROBE, error.reason)
             self.record = replace(self.record, ignored_probes=(*self.record.ignored_probes, PROBE))
             return
-        if section.steady_pods:
+        if section != PodProbeSection():
             self.record = self.record.with_section(PodProbeSection, **asdict(section))
 
     def check_placement(self) -> None:

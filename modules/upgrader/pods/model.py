@@ -48,6 +48,11 @@ class RuntimePod(Struct, frozen=True, omit_defaults=True):
         """What identifies it. A static Pod's UID changes with its manifest, and may change with the kubelet."""
         return self.name if self.is_static else self.uid
 
+    @property
+    def has_run(self) -> bool:
+        """Whether one of its containers has run. The runtime gives the code 128 to one that it cannot start."""
+        return any(one.is_running or one.exit_code not in (None, 128) for one in self.containers.values())
+
 
 class Owner(Struct, frozen=True):
     """An entry of `ownerReferences`."""
@@ -142,6 +147,7 @@ class Spec(Struct, frozen=True, rename="camel"):
     containers: tuple[ContainerSpec, ...] = ()
     init_containers: tuple[ContainerSpec, ...] = ()
     restart_policy: str = "Always"
+    host_network: bool = False
     node_selector: dict[str, str] | None = None
     affinity: Affinity = Affinity()
     active_deadline_seconds: int | None = None

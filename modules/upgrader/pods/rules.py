@@ -315,6 +315,12 @@ def _idle_containers(now: RuntimePod, wanted: Pod) -> list[ContainerSpec]:
     return [spec for spec in (*wanted.spec.init_containers, *wanted.spec.containers) if spec.name not in running]
 
 
+def is_pulling(pod: Pod, scene: Scene) -> bool:
+    """Return whether the kubelet has made the Pod's sandbox, and is still pulling one of its images."""
+    now = scene.running.get(pod.metadata.uid)
+    return now is not None and _explain_delay(now, pod, scene) is State.PULLING
+
+
 def awaited_images(scene: Scene) -> set[str]:
     """Return the images of the containers that the kubelet has yet to start."""
     described = ((now, scene.desired.find(now)) for now in scene.running.values() if now.has_sandbox)

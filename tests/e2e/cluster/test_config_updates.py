@@ -1,22 +1,25 @@
-"""A ConfigUpdateJob on a real kubelet. The tests leave edge-8 as they found it."""
+"""ConfigUpdateJobs and ConfigRollouts on real kubelets. The tests leave the hosts as they found them."""
+
+import contextlib
 
 import pytest
 import yaml
 
-from tests.support.cluster.quickstart import versions
+from tests.support.cluster.node import PAUSE
+from tests.support.cluster.quickstart import EDGES, versions
 from tests.support.cluster.shop import Shop
 from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.usefixtures("containers")]
 NODE, MAIN, DIRECTORY = "edge-8", "/var/lib/kubelet/config.yaml", "/etc/kubernetes/kubelet.conf.d"
 UNIT, OWN = "/etc/systemd/system/kubelet.service", "/etc/beehive/edge.yaml"
-ALLOWED = {"kubelet": {"configFields": ["maxPods", "imageGC*"], "soak": "3s"}}
+ALLOWED = {"kubelet": {"configFields": ["maxPods", "imageGC*", "podPidsLimit"], "soak": "3s"}}
 
 
-@pytest.fixture(params=["drop-in", pytest.param("file", marks=pytest.mark.exhaustive)])
-def edited(request, cluster):
+@contextlib.contextmanager
+def allowing_fields(cluster, name, has_directory=True):
     """Allow some fields on the host, and yield the file that a job edits there."""
-    edge, has_directory = cluster.nodes[NODE], request.param == "drop-in"
+    edge = cluster.nodes[name]
     before = {path: edge.machine.path(path).read_text() for path in (UNIT, OWN, MAIN)}
 
     def write(files):
@@ -24,7 +27,7 @@ def edited(request, cluster):
             edge.write(path, text)
         edge.type("systemctl daemon-reload; systemctl restart kubelet beehive-edge")
         wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
-        wait_until(lambda: versions(cluster, NODE), "the agent is connected", 120, pause=1)
+        wait_until(lambda: versions(cluster, name), "the agent is connected", 120, pause=1)
 
     edge.type(f"mkdir -p {DIRECTORY}")
     flags = f" --config-dir={DIRECTORY} --config=" if has_directory else " --config="
@@ -33,9 +36,35 @@ def edited(request, cluster):
     try:
         write({UNIT: before[UNIT].replace(" --config=", flags), OWN: yaml.safe_dump(settings)})
         yield edge.machine.path(f"{DIRECTORY}/99-beehive.conf" if has_directory else MAIN)
-        cluster.api.kubectl("delete", "configupdatejobs", "--all")
+        cluster.api.kubectl("delete", "configrollouts,configupdatejobs", "--all")
     finally:
+        edge.type(f"rm -rf {DIRECTORY}")
         write(before)
+
+
+@pytest.fixture(params=["drop-in", pytest.param("file", marks=pytest.mark.exhaustive)])
+def edited(request, cluster):
+    with allowing_fields(cluster, NODE, has_directory=request.param == "drop-in") as path:
+        yield path
+
+
+@pytest.fixture
+def hosts_with(cluster):
+    """Allow some fields on all hosts, and yield a function that names those whose drop-in file has a text."""
+    with contextlib.ExitStack() as stack:
+        files = {name: stack.enter_context(allowing_fields(cluster, name)) for name in EDGES}
+        stack.callback(cluster.api.kubectl, "label", "nodes", "--all", "aisle-")
+        yield lambda text: [name for name, path in files.items() if path.exists() and text in path.read_text()]
+
+
+def wait_for_rollout(cluster, name, seconds=400, **expected):
+    """Return the rollout's status once it has these values."""
+
+    def matching():
+        status = cluster.api.get("configrollout", name).get("status", {})
+        return status if expected.items() <= status.items() else None
+
+    return wait_until(matching, f"the status {expected}", seconds, pause=1)
 
 
 @pytest.mark.exhaustive
@@ -83,3 +112,50 @@ def test_rollout_brings_a_setting_and_its_undo_takes_it_back_without_harm_to_a_p
     workstation.type("beehive rollout undo pods --yes")
     wait("RolledBack", "110")
     cluster.api.kubectl("delete", "configrollout/pods", "pod/shop")
+
+
+@pytest.mark.exhaustive
+def test_good_setting_passes_its_canary_and_reaches_a_host_that_was_off_and_a_new_one(cluster, workstation, hosts_with):
+    canary, off, new = EDGES
+    shop = Shop(cluster, cluster.nodes[canary])
+    shop.recreate()
+    cluster.api.kubectl("label", "node", canary, off, "aisle=a")
+    cluster.nodes[off].type("systemctl stop beehive-edge kubelet")
+
+    workstation.type("beehive rollout create dense --target kubelet --set maxPods=58 --selector aisle=a --yes")
+    wait_for_rollout(cluster, "dense", reason="Soaking")
+    workstation.type("beehive rollout promote dense --yes")
+    wait_for_rollout(cluster, "dense", phase="Completed", done="1/2")
+    assert hosts_with("58") == [canary]
+
+    cluster.nodes[off].type("systemctl start kubelet beehive-edge")
+    cluster.api.kubectl("label", "node", new, "aisle=a")
+    wait_for_rollout(cluster, "dense", 600, phase="Completed", done="3/3")
+
+    def capacities():
+        return {cluster.api.get("node", name)["status"]["capacity"]["pods"] for name in EDGES}
+
+    wait_until(lambda: capacities() == {"58"}, "the Nodes' capacity", 180, pause=1)
+    shop.require_working()
+    cluster.api.kubectl("delete", "pod/shop")
+
+
+@pytest.mark.exhaustive
+def test_setting_that_stops_only_new_pods_waits_at_its_canary_until_it_is_undone(cluster, workstation, hosts_with):
+    cluster.api.kubectl("label", "node", *EDGES, "aisle=a")
+    stages = "--selector aisle=a --stage 'canary size=1 soak=6m' --stage rest"
+    workstation.type(f"beehive rollout create pids --target kubelet --set podPidsLimit=1 {stages} --yes")
+    wait_for_rollout(cluster, "pids", reason="Soaking")
+    (canary,) = hosts_with("podPidsLimit")
+    spec = {"nodeName": canary, "containers": [{"name": "c", "image": PAUSE}]}
+    cluster.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "next"}, "spec": spec})
+
+    wait_for_rollout(cluster, "pids", 600, reason="HealthUnknown")
+    assert "new Pod default/next did not start" in workstation.type("beehive rollout describe pids")
+    assert hosts_with("podPidsLimit") == [canary]
+
+    workstation.type("beehive rollout undo pids --yes")
+    wait_for_rollout(cluster, "pids", phase="RolledBack")
+    cluster.api.kubectl("delete", "pod/next")
+    cluster.run_pod("next", canary)
+    cluster.api.kubectl("delete", "pod/next")

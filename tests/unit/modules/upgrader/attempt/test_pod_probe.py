@@ -188,7 +188,84 @@ def test_agent_doubts_pods_that_stop_or_keep_crashing_after_the_upgrade(observe,
     witness.observations = [later]
     witness.pods = lambda: desired
 
-    assert pod_health.PodHealth(witness.node, witness.record).find_doubt() == doubt
+    assert pod_health.PodHealth(witness.node, witness.record).find_doubt(0) == doubt
+
+
+def new_pod(name, is_host_network=False, **metadata):
+    metadata = {"name": name, "uid": name, **metadata}
+    return described(metadata=metadata, spec={"hostNetwork": is_host_network}, phase="Pending")
+
+
+def doubts_over_time(witness, *scenes):
+    """Return the agent's doubt after each scene, which lasts for five minutes."""
+    health, doubts = pod_health.PodHealth(witness.node, witness.record), []
+    for turn, scene in enumerate(scenes):
+        witness.observations, witness.scene = [scene.running], lambda scene=scene: scene
+        doubts.append([health.find_doubt(300 * turn + second) for second in range(0, 300, 10)][-1])
+    return doubts
+
+
+def with_new(*pods, started=(), **fields):
+    in_runtime = running() | {uid: running(uid=uid)[uid] for uid in started}
+    return Scene(in_runtime, Desired([described(), *pods], []), node(), **fields)
+
+
+STUCK = "new Pod shop/next did not start"
+NEXT = new_pod("next")
+WAITS_FOR_IMAGE = with_new(NEXT).running | {"next": replace(running(uid="next")["next"], containers={})}
+NEW_PODS = {
+    "none": ([with_new()], [None]),
+    "starts": ([with_new(NEXT, started=["next"])], [None]),
+    "gets no sandbox, and is deleted": ([with_new(NEXT), with_new()], [STUCK, None]),
+    "starts late": ([with_new(NEXT), with_new(NEXT, started=["next"])], [STUCK, None]),
+    "gets a sandbox and no container": ([replace(with_new(NEXT), running=WAITS_FOR_IMAGE)], [STUCK]),
+    "cannot be started": ([replace(with_new(NEXT), running=running() | exited(128, uid="next"))], [STUCK]),
+    "crashes": ([replace(with_new(NEXT), running=running() | exited(1, uid="next"))], [None]),
+    "beside one that starts": ([with_new(NEXT, new_pod("job"), started=["job"])], [None]),
+    "after one that has come and gone": ([with_new(new_pod("job"), started=["job"]), with_new(NEXT)], [None, None]),
+    "beside one that needs no network": ([with_new(NEXT, new_pod("job", True), started=["job"])], [STUCK]),
+    "both need no network": ([with_new(new_pod("next", True), new_pod("job", True), started=["job"])], [None]),
+    "is held by EdgeCore": ([with_new(new_pod("next", annotations={"edge.kubeedge.io/hold-upgrade": "true"}))], [None]),
+    "is being deleted": ([with_new(new_pod("next", deletionTimestamp="2027-01-01T00:00:00Z"))], [None]),
+    "is a mirror": ([with_new(new_pod("next", annotations={"kubernetes.io/config.mirror": "1"}))], [None]),
+    "can no longer be listed": ([with_new(NEXT), Scene(running())], [STUCK, STUCK]),
+}
+
+
+@pytest.mark.parametrize(("scenes", "doubts"), NEW_PODS.values(), ids=NEW_PODS)
+def test_agent_doubts_a_change_after_which_no_new_pod_starts(observe, scenes, doubts):
+    witness = observe(running())
+    witness.upgrade()
+
+    assert doubts_over_time(witness, *scenes) == doubts
+
+
+def test_new_pod_may_take_as_long_as_its_image_needs(observe):
+    witness = observe(running())
+    witness.upgrade()
+    pod = described(metadata={"name": "next", "uid": "next"}, container={"image": "till:2"}, phase="Pending")
+    scene = replace(with_new(pod, missing_images=frozenset({"till:2"}), is_downloading=True), running=WAITS_FOR_IMAGE)
+
+    assert doubts_over_time(witness, scene, scene) == [None, None]
+
+
+@pytest.mark.parametrize(("before", "doubt"), [([], STUCK), ([NEXT], None)])
+def test_host_without_running_pods_doubts_only_a_pod_that_is_new(observe, before, doubt):
+    witness = observe({})
+    witness.pods = lambda: Desired(before, [])
+    witness.upgrade()
+
+    assert doubts_over_time(witness, Scene({}, Desired([NEXT], []))) == [doubt]
+
+
+def test_agent_seldom_asks_for_new_pods_and_gives_them_time(observe):
+    witness = observe(running())
+    witness.upgrade()
+    health, looks = pod_health.PodHealth(witness.node, witness.record), []
+    witness.scene = lambda: looks.append(1) or with_new(NEXT)
+
+    assert {health.find_doubt(second) for second in range(100)} == {None}
+    assert len(looks) == 1
 
 
 TERM = {"matchExpressions": [{"key": "shop", "operator": "In", "values": ["north"]}]}
@@ -352,7 +429,7 @@ def test_pod_that_its_controller_can_replace_holds_no_stage(observe, scene, doub
     witness.observations = [scene.running]
     witness.scene = lambda: scene
 
-    assert pod_health.PodHealth(witness.node, witness.record).find_doubt() == doubt
+    assert pod_health.PodHealth(witness.node, witness.record).find_doubt(0) == doubt
 
 
 @pytest.mark.parametrize(
