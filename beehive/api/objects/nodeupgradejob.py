@@ -439,7 +439,7 @@ class ImageResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     """The container runtime's reason for a failure, or why the image is not pinned."""
 
 
-class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
     """The state of one node in a job."""
 
     node_name: field_types.ReportedName

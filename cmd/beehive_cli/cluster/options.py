@@ -172,7 +172,7 @@ def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[s
 
     async def names(jobs: Jobs) -> list[str]:
         async with asyncio.timeout(_COMPLETION_TIMEOUT):
-            return [reference(job) for job in await jobs.objects()]
+            return [reference(job) for job in await jobs.outlines(None, "")]
 
     try:
         return [name for name in Cluster(*flags).do(names) if name.startswith(prefix)]
@@ -227,12 +227,12 @@ def lines(text: Sequence[str], *, err: bool = False) -> None:
         click.echo(line, err=err)
 
 
-def listed(jobs: Sequence[StoredJob], output: str | None) -> None:
+def listed(jobs: Sequence[NodeUpgradeJob], output: str | None) -> None:
     """Print the jobs as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
-        lines([qualified(stored.job.metadata.name, stored.job.kind) for stored in jobs])
+        lines([qualified(job.metadata.name, job.kind) for job in jobs])
         return
-    lines(listing([stored.job for stored in jobs], now(), wide=output == "wide", screen=columns()))
+    lines(listing(jobs, now(), wide=output == "wide", screen=columns()))
 
 
 def print_warnings(warnings: Sequence[str]) -> None:
@@ -246,7 +246,7 @@ def print_result(changed: StoredJob, output: str | None, dry: bool, text: str) -
     if output in ("json", "yaml"):
         show(changed.raw, output)
     elif output:
-        listed([changed], output)
+        listed([changed.job], output)
     else:
         click.echo("The API server would accept it. Nothing was changed." if dry else text)
 

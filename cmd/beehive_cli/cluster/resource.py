@@ -89,10 +89,10 @@ class Resource[Object: _HasMetadata]:
         items = await list_items(self._client, self._kind, msgspec.Raw, selector=selector)
         return [self.decode(item) for item in items]
 
-    async def objects(self, selector: str = "") -> list[Object]:
-        """List the objects as `all` does, without keeping the responses."""
+    async def objects(self, selector: str = "", keep: Callable[[Object], Object] = lambda item: item) -> list[Object]:
+        """List the objects as `all` does, without the responses, and with only what `keep` returns of each."""
         pages = _pages(self._client, self._kind, msgspec.Raw, _PAGE, selector)
-        return [_read(item, self._read, self._kind) async for page in pages for item in page.items or ()]
+        return [keep(_read(item, self._read, self._kind)) async for page in pages for item in page.items or ()]
 
     async def get(self, name: str) -> Stored[Object]:
         """Read the named object."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 import msgspec
+from msgspec.structs import replace
 
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind, decode_job, find_kind
@@ -54,22 +55,28 @@ class Jobs:
         """A description of the API server for use in messages."""
         return self._client.where
 
-    async def all(self, kind: JobKind = UPGRADES, selector: str = "") -> list[StoredJob]:
-        """List the jobs of one kind that match a label selector, in order of name."""
-        return [StoredJob(*stored) for stored in await self._kinds[kind.name].all(selector)]
-
-    async def of_kind(self, kind: JobKind, selector: str = "") -> list[NodeUpgradeJob]:
-        """List the same jobs without their responses."""
-        return await self._kinds[kind.name].objects(selector)
-
-    async def of_all_kinds(self, selector: str = "") -> list[StoredJob]:
-        """List the NodeUpgradeJobs, and the jobs of each other kind that is installed and that the user may list."""
-        lists = await asyncio.gather(*(resource.all(selector) for resource in await self._served()))
+    async def all(self, kind: JobKind | None = UPGRADES, selector: str = "") -> list[StoredJob]:
+        """List the jobs that match a label selector, in order of name. None stands for the kinds of `objects`."""
+        lists = await asyncio.gather(*(resource.all(selector) for resource in (await self.watchable(kind)).values()))
         return [StoredJob(*stored) for of_kind in lists for stored in of_kind]
 
+    async def of_kind(self, kind: JobKind, selector: str = "") -> list[NodeUpgradeJob]:
+        """List the jobs of one kind without their responses."""
+        return await self._kinds[kind.name].objects(selector)
+
     async def objects(self, selector: str = "") -> list[NodeUpgradeJob]:
-        """List the same jobs as `of_all_kinds` without their responses."""
+        """List the NodeUpgradeJobs, and the jobs of each other kind that is installed and that the user may list."""
         lists = await asyncio.gather(*(resource.objects(selector) for resource in await self._served()))
+        return [job for of_kind in lists for job in of_kind]
+
+    async def outlines(self, only: JobKind | None, selector: str) -> list[NodeUpgradeJob]:
+        """List the jobs of one kind or of all without their nodes, which take nearly all of their memory."""
+
+        def outline(job: NodeUpgradeJob) -> NodeUpgradeJob:
+            return replace(job, spec=replace(job.spec, node_names=None), status=replace(job.status, node_status=None))
+
+        resources = (await self.watchable(only)).values()
+        lists = await asyncio.gather(*(resource.objects(selector, outline) for resource in resources))
         return [job for of_kind in lists for job in of_kind]
 
     async def _served(self) -> list[Resource[NodeUpgradeJob]]:
@@ -77,7 +84,7 @@ class Jobs:
         return [self._kinds[UPGRADES.name], *[resource for resource in optional if await resource.is_served()]]
 
     async def watchable(self, only: JobKind | None) -> dict[Kind, Resource[NodeUpgradeJob]]:
-        """Return the resource of one kind, or else those of the kinds that `of_all_kinds` lists."""
+        """Return the resource of one kind, or else those of the kinds that `objects` lists."""
         resources = [self._kinds[only.name]] if only else await self._served()
         return {resource.kind: resource for resource in resources}
 

@@ -81,14 +81,11 @@ def list_(output: str | None, kind: str | None, options: ListOptions, where: Clu
     only_kind = _kind_to_list(kind, output)
     if options.watch:
         where.connect(lambda client: _watch_list(client, only_kind, options, output))
-        return
-    listed_jobs = where.do(
-        lambda jobs: jobs.all(only_kind, options.selector) if only_kind else jobs.of_all_kinds(options.selector)
-    )
-    if output in ("json", "yaml"):
-        show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in listed_jobs]}, output)
-    elif listed_jobs or output == "name":
-        _print_list(listed_jobs, options, output)
+    elif output in ("json", "yaml"):
+        stored = where.do(lambda jobs: jobs.all(only_kind, options.selector))
+        show({"apiVersion": "v1", "kind": "List", "items": [item.raw for item in stored]}, output)
+    elif (outlines := where.do(lambda jobs: jobs.outlines(only_kind, options.selector))) or output == "name":
+        _print_list(outlines, options, output)
     else:
         click.echo("No job has these labels." if options.selector else listing.EMPTY, err=True)
 
@@ -105,19 +102,21 @@ async def _watch_list(client: Client, only: JobKind | None, options: ListOptions
     resources = await Jobs(client).watchable(only)
 
     def print_updates(updates: list[Update]) -> None:
-        _print_list([StoredJob(*resources[update.kind].decode(update.body)) for update in updates], options, output)
+        stored = [resources[update.kind].decode(update.body) for update in updates]
+        if output in ("json", "yaml"):
+            show_each((item.raw for item in stored), output)
+        else:
+            _print_list([item.object for item in stored], options, output)
 
     await watch_objects(client, dict.fromkeys(resources, options.selector), print_updates)
 
 
-def _print_list(jobs: list[StoredJob], options: ListOptions, output: str | None) -> None:
-    if output in ("json", "yaml"):
-        show_each((item.raw for item in jobs), output)
-    elif output == "name":
+def _print_list(jobs: list[NodeUpgradeJob], options: ListOptions, output: str | None) -> None:
+    if output == "name":
         listed(jobs, output)
     else:
         screen = columns()
-        rows = listing.list_rows([item.job for item in jobs], now(), wide=output == "wide", screen=screen)
+        rows = listing.list_rows(jobs, now(), wide=output == "wide", screen=screen)
         options.print_rows(rows, gap=2 if screen else 3)
 
 
@@ -131,7 +130,7 @@ def get(name: str, output: str | None, where: Cluster) -> None:
     if output in ("json", "yaml"):
         show(stored.raw, output)
     else:
-        listed([stored], output)
+        listed([stored.job], output)
 
 
 @job.command()
@@ -151,7 +150,7 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
     if output in ("json", "yaml"):
         show(stored.raw, output)
     elif output == "name":
-        listed([stored], output)
+        listed([stored.job], output)
     else:
         wide = everything or output == "wide"
         lines(render.described(stored.job, now(), everything=wide, screen=columns()))

@@ -62,6 +62,8 @@ class Cluster:
         """Each object that has been read, by path. None means that it does not exist."""
         self._lists: dict[tuple[str, str], list[msgspec.Raw]] = {}
         """Each collection that has been listed, by path and label selector."""
+        self._decoded: dict[tuple[str, str, object], list[Any]] = {}
+        """The same by the type of the items, because several checks examine all Nodes or all jobs."""
 
     def path(self, plural: str, name: str = "", group: str = "/api/v1") -> str:
         """Return the path of an object or a collection in Beehive's namespace."""
@@ -101,7 +103,7 @@ class Cluster:
         return self._objects[path]
 
     async def items[T](self, path: str, item: type[T], selector: str = "") -> Iterator[T]:
-        """Return the objects of a collection, or none if its CRD is missing. Each is decoded only when it is needed."""
+        """Return the objects of a collection, or none if its CRD is missing."""
         if (path, selector) not in self._lists:
             try:
                 listed = await list_items(
@@ -110,7 +112,9 @@ class Cluster:
             except _NotServedError:
                 listed = []
             self._lists[path, selector] = listed
-        return map(msgspec.json.Decoder(item).decode, self._lists[path, selector])
+        if (key := (path, selector, item)) not in self._decoded:
+            self._decoded[key] = list(map(msgspec.json.Decoder(item).decode, self._lists[path, selector]))
+        return iter(self._decoded[key])
 
     async def workload(self, plural: str, name: str) -> Object | None:
         """Return one of the chart's workloads, or None if it does not exist."""

@@ -8,7 +8,8 @@ import msgspec
 from msgspec.structs import astuple
 
 from beehive.api.objects.kinds import OPTIONAL_KINDS
-from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE
+from beehive.api.objects.noderollout import NodeRollout
+from beehive.api.objects.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.errors import RejectedError
 from beehive.text import some
 from beehive_cli.doctor.checks.cluster import Cluster, Object, at
@@ -148,13 +149,13 @@ async def _is_enforced(cluster: Cluster, name: str) -> bool:
     return policy is not None and "Deny" in (at(binding, "spec", "validationActions") or ())
 
 
-async def _open_specs(cluster: Cluster) -> list[Object]:
+async def _open_specs(cluster: Cluster) -> list[NodeUpgradeJobSpec]:
     """Return the job specs that may still run. A job that was rejected for a missing permission counts too."""
-    specs = [at(rollout, "spec", "template") for rollout in await cluster.items(ROLLOUTS, Object)]
+    specs = [rollout.spec.template for rollout in await cluster.items(ROLLOUTS, NodeRollout)]
     return specs + [
-        job["spec"]
-        for job in await cluster.items(JOBS, Object)
-        if at(job, "status", "phase") not in (COMPLETED, FAILURE) or at(job, "status", "reason") == "Invalid"
+        job.spec
+        for job in await cluster.items(JOBS, NodeUpgradeJob)
+        if job.status.phase not in (COMPLETED, FAILURE) or job.status.reason == "Invalid"
     ]
 
 
@@ -169,7 +170,7 @@ async def _secrets_in_use(cluster: Cluster) -> tuple[str, ...]:
 
 
 def _features(
-    cluster: Cluster, specs: list[Object], hub_names: tuple[str, ...]
+    cluster: Cluster, specs: list[NodeUpgradeJobSpec], hub_names: tuple[str, ...]
 ) -> Iterator[tuple[str, tuple[Need, ...], tuple[str, ...]]]:
     """Yield each feature in use, its needs, and the chart values that grant them."""
     secrets = [Need("get list watch patch", "secrets", name, True) for name in hub_names]
@@ -180,10 +181,10 @@ def _features(
         yield "webhooks", _WEBHOOKS, ("webhook.enabled=true",)
     if cluster.settings["cloudhub"].agent_account:
         yield "joining from Pods", _POD_JOIN, ("agent.enabled=true",)
-    if any(at(spec, "drain") is not None for spec in specs):
+    if any(spec.drain is not None for spec in specs):
         needs = (Need("list", "pods"), Need("create", "pods/eviction"), Need("get", "jobs.batch"))
         yield "drain", needs, ("allowDrain=true",)
-    if any(at(spec, "verify", "pods") for spec in specs):
+    if any(spec.verify and spec.verify.pods for spec in specs):
         yield "verify.pods", (Need("list", "pods"),), ("allowPodVerification=true",)
 
 

@@ -10,7 +10,7 @@ from beehive.api.nodes.inventory import target_of
 from beehive.api.nodes.node import Node
 from beehive.api.objects import config_rollouts
 from beehive.api.objects import noderebootpolicy as api
-from beehive.api.objects.kinds import KINDS, JobKind, decode_job, reference
+from beehive.api.objects.kinds import KINDS, UPGRADES, JobKind, decode_job, reference
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderebootpolicy import NodeRebootPolicy
 from beehive.api.objects.noderollout import SOURCE_AVAILABLE, NodeRollout
@@ -62,6 +62,8 @@ async def _read_objects(cluster: Cluster) -> Objects:
             return Unreadable(str(error))
 
     async def read_jobs(kind: JobKind) -> Iterable[NodeUpgradeJob] | Unreadable:
+        if kind is UPGRADES:
+            return await read(kind.path, NodeUpgradeJob)
         listed = await read(kind.path, msgspec.Raw)
         return listed if isinstance(listed, Unreadable) else [decode_job(kind, raw) for raw in listed]
 
