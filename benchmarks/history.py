@@ -48,7 +48,15 @@ _OTHERS = (
     f"job plan {_NEXT}",
     f"rollout resume {past.SUSPENDED} --dry-run",
     "node release {held} --dry-run",
+    "rollout undo north --dry-run",
+    "rollout watch north",
+    "job retry job-0-75 --dry-run",
+    "job rollback job-0-75 --dry-run",
+    "job watch job-0-75",
+    f"job create next {_NEXT} --dry-run",
 )
+_OF_SETTINGS = "beehive rollout plan settings --set modules.edgeHub.heartbeat=20 --selector kubernetes.io/os=linux"
+"""No release has this command yet."""
 _NO_JOBS = Goal("CPU", "beehive job list -l none", "kubectl get nuj -l none", 4, at_least=False)
 GOALS = (
     *(
@@ -106,14 +114,13 @@ def _run_commands(
         yield history_servers.Cost(command, seconds, megabytes)
 
 
-def measure(field: RolloutEnvironment, beehive: Program, rounds: int) -> Figures:
+def measure(field: RolloutEnvironment, beehive: Program, commands: Sequence[str], rounds: int) -> Figures:
     figures: Figures = {"CPU": defaultdict(list), "memory": defaultdict(list)}
     for turn in range(rounds):
-        for cost in (
-            *_run_commands(field, beehive, COMMANDS[::-1] if turn % 2 else COMMANDS),
-            *history_servers.open_views(field, beehive),
-            *history_servers.review_jobs(field, beehive),
-        ):
+        with past.with_leader(field.server):
+            costs = [*_run_commands(field, beehive, commands[::-1] if turn % 2 else commands)]
+            costs += history_servers.open_views(field, beehive)
+        for cost in (*costs, *history_servers.review_jobs(field, beehive)):
             figures["CPU"][cost.work].append(cost.seconds)
             figures["memory"][cost.work].append(cost.megabytes)
     return figures
@@ -138,6 +145,8 @@ def _growth_table(results: dict[Case, Figures], works: Sequence[str]) -> str:
     ]
 
     def growth(work: str, case: Case, base: Case) -> str:
+        if work not in results[case]["CPU"]:
+            return "-"
         is_of_one_object = work in history_servers.OF_ONE_OBJECT and case.nodes != base.nodes
         bound = _MAX_GROWTH_OF_ONE_OBJECT if is_of_one_object else case.nodes * case.years / (base.nodes * base.years)
         return f"{_verdict(_cpu(results[case], work) / _cpu(results[base], work), bound)} (<= {bound:g})"
@@ -151,9 +160,11 @@ def _growth_table(results: dict[Case, Figures], works: Sequence[str]) -> str:
 
 def show(results: dict[Case, Figures]) -> None:
     def cost(figures: Figures, work: str) -> str:
+        if work not in figures["CPU"]:
+            return "-"
         return f"{_cpu(figures, work):.3f} s, {spread(figures['memory'][work]).median:.0f} MB"
 
-    works, head = list(next(iter(results.values()))["CPU"]), list(map(str, results))
+    works, head = list([*results.values()][-1]["CPU"]), list(map(str, results))
     costs = [[work, *(cost(figures, work) for figures in results.values())] for work in works]
     goals = [
         [
@@ -178,7 +189,8 @@ def main(programs: dict[str, Program], counts: list[int], ages: list[int], seed:
                     past.create_year(field, years - 1, seed)
                     for source, program in programs.items():
                         if years == min(ages) or (years in ages and source == _NOW):
-                            results[Case(source, count, years)] = measure(field, program, rounds)
+                            commands = (*COMMANDS, _OF_SETTINGS) if source == _NOW else COMMANDS
+                            results[Case(source, count, years)] = measure(field, program, commands, rounds)
             finally:
                 server.remove()
     write("history", {str(case): figures for case, figures in results.items()})

@@ -5,14 +5,16 @@ return were skipped. The last three jobs belong to the rollouts, which have comp
 each. One rollout is suspended and one Node is held, so that there is something to resume and to release.
 """
 
+import contextlib
 import random
 import time
 import uuid
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import msgspec
+import yaml
 
 from beehive.api.nodes.node import HOLD
 from beehive.api.objects import noderollout
@@ -23,7 +25,7 @@ from benchmarks import fleet
 from modules.rollout.plan.jobs import job_name
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.fleets.scripted_agents import RolloutEnvironment
+from tests.support.fleets.scripted_agents import LEASE, RolloutEnvironment
 from tests.support.samples import noderollouts
 from tests.support.servers.apiserver import ApiServer
 
@@ -31,6 +33,7 @@ JOBS_PER_YEAR, YEAR = 300, 365 * 86400
 ROLLOUTS = ("north", "south", "west")
 SUSPENDED = ROLLOUTS[-1]
 _JOBS = f"/apis/{API_VERSION}/{PLURAL}"
+_OF_CLOUD = ("Deployment", "ConfigMap", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding")
 _FLEET_WIDE, _SIZES = 25, (1, 1, 5, 50, 50, 50)
 
 
@@ -39,14 +42,27 @@ def held_node(names: Sequence[str]) -> str:
 
 
 def create_present(field: RolloutEnvironment, names: Sequence[str]) -> None:
-    """Install all CRDs, and create the Nodes and the reboot policy."""
+    """Create the CRDs, the Nodes, the reboot policy, and the objects without which the doctor skips most checks."""
     server = field.server
     server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
     server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    for item in yaml.safe_load_all((TOP / "configs/install.yaml").read_text()):
+        if item and item["kind"] in _OF_CLOUD:
+            server.apply(item)
     fleet.create_nodes(field, names, upgraded=set(names) - set(fleet.with_fate(names, fleet.OFFLINE)))
     server.kubectl("annotate", "node", held_node(names), f"{HOLD}=repair")
     policy = {"apiVersion": noderollout.API_VERSION, "kind": "NodeRebootPolicy", "metadata": {"name": "kernels"}}
     server.apply(policy | {"spec": {"selector": {}}})
+
+
+@contextlib.contextmanager
+def with_leader(server: ApiServer) -> Iterator[None]:
+    """Hold the cloud's Lease, although no cloud runs. The doctor and `status` then see a cluster that is in use."""
+    spec = {"holderIdentity": "beehive", "leaseDurationSeconds": 30, "renewTime": "2100-01-01T00:00:00.000000Z"}
+    metadata = {"name": "beehive", "namespace": "kubeedge"}
+    server.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec})
+    yield
+    server.request("DELETE", LEASE)
 
 
 def create_year(field: RolloutEnvironment, years_ago: int, seed: int) -> None:
