@@ -262,11 +262,12 @@ def _change(snapshot: Snapshot, name: str, goal: str, *gates: str) -> str:
     """Say what a node gets, and everything that it waits for."""
     failure = snapshot.status.failure
     is_there = name in snapshot.observed.online if failure else snapshot.is_available(name)
+    fails_offline = not failure and snapshot.template.on_offline == "Fail"
     return outlook.change(
         goal,
         "after a resume" if snapshot.is_paused else "",
         *gates,
         "after the servers" if not failure and snapshot.state_of(name) == classify.AFTER_SERVERS else "",
-        "" if is_there else "once back online",
+        "" if is_there else "only if it is online at its turn" if fails_offline else "once back online",
         outlook.window_condition(snapshot.template, snapshot.nodes[name].node, snapshot.observed.now),
     )

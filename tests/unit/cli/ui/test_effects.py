@@ -316,6 +316,22 @@ def test_retry_names_the_node_that_replaces_an_offline_canary(on_offline, held, 
     assert ("after the approval" in expected["edge-01"]) == (upon_return == OLD)
 
 
+def test_retry_does_not_promise_the_release_to_an_offline_node_that_will_fail():
+    page = Page("release", gate="Manual")
+    page.edit_template(on_offline="Fail")
+    page.failing = {"edge-01"}
+    page.run()
+    page.failing = set()
+    page.leave("edge-01", shuts_down=True)
+    page.run()
+
+    assert "only if it is online at its turn" in outlook_of(page.press("retry"))["edge-01"]
+    page.run()
+    page.come_back("edge-01")
+    page.run()
+    assert page.state()["edge-01"] == OLD
+
+
 @pytest.fixture
 def failed_job():
     page = Page("job")
