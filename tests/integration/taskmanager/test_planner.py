@@ -85,7 +85,7 @@ def test_job_that_raises_is_quarantined_and_others_continue(field: RolloutEnviro
 WORDS = {
     "edge-0002": (
         "RollbackFailed",
-        "v1.22.0 does not start either: exited with code 1; mend it: keadm rollback edge",
+        "v1.22.0 does not start either: exited with code 1; repair it: keadm rollback edge",
         "",
     ),
     "edge-0003": ("CheckFailed", "disk: 0.2 GiB free on /etc/kubeedge, 2.0 GiB needed", OLD),

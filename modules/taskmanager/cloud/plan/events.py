@@ -233,7 +233,7 @@ def _of_nodes(
 def _task(job: NodeUpgradeJob, entry: NodeEntry) -> str:
     """Say what the job does on a node. A rollback has the Event reasons of its kind, so only this text names it."""
     if kind_of(job).work:
-        return summary_of(job.spec) if not job.spec.is_rollback else f"rollback of {summary_of(job.spec)}"
+        return f"{'rollback of' if job.spec.is_rollback else kind_of(job).verb} {summary_of(job.spec)}"
     version = job.spec.version_for(entry.node_name)
     return f"to {version}" if not job.spec.is_rollback else f"rollback to {version}"
 

@@ -9,7 +9,7 @@ from beehive.api.objects.kind_specs import PULL, ConfigUpdate
 from beehive.api.objects.kinds import CONFIG_UPDATES, PULLS, REBOOTS, decode_spec, kind_of, nest_spec
 from beehive.api.objects.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
 from beehive.api.validation.size import MAX_OBJECT_SIZE, json_size
-from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
+from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged, RecordEvent
 from beehive.messages.tasks import RollBackTask, StartTask
 from modules.taskmanager.cloud.plan import plan
 from tests.support.fakes.jobs import (
@@ -80,6 +80,8 @@ async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(env
         assert (cluster.history("a"), cluster.holds_annotation("a")) == ("", False)
         assert cluster.events("ImagePrePullJob") == ["Started", "NodesPulled", "NodeFailed", "Completed"]
         assert sorted(cluster.events("Node")) == ["PullFailed", "PullSkipped", "PullStarted", "PullStarted", "Pulled"]
+        started = [one.note for one in cluster.peers.all_of(RecordEvent) if one.reason == "PullStarted"]
+        assert all(f": pull {IMAGES[0]}" in message for message in started), started
         assert cluster.store.jobs["north"].metadata.finalizers == ()
 
 

@@ -53,7 +53,7 @@ def test_unacknowledged_final_report_is_resent() -> None:
         (AttemptResult("Upgrade", True, to_version="v1.23.0"), "", True),
         (AttemptResult("RollBack", True, "RolledBack", "it crashed", "v1.23.0", "v1.22.0"), "RolledBack", True),
         (AttemptResult("Upgrade", False, "RolledBack", "it crashed", "v1.22.0", "v1.22.0"), "RolledBack", True),
-        (AttemptResult("RollBack", False, "RollbackFailed", "mend it"), "RollbackFailed", True),
+        (AttemptResult("RollBack", False, "RollbackFailed", "repair it"), "RollbackFailed", True),
     ],
 )
 @pytest.mark.parametrize("running", [True, False])

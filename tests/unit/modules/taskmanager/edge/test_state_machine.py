@@ -108,9 +108,9 @@ def test_rollback_by_keadm_is_reported_with_its_reason(step_: str) -> None:
 
 
 def test_failed_rollback_is_reported() -> None:
-    finished = done(ROLL_BACK, ok=False, code="RollbackFailed", reason="mend it: keadm rollback edge", to_version="")
+    finished = done(ROLL_BACK, ok=False, code="RollbackFailed", reason="repair it: keadm rollback edge", to_version="")
     sent_report = report(play(*TO_UPGRADE, finished))
-    assert (sent_report.code, sent_report.reason) == ("RollbackFailed", "mend it: keadm rollback edge")
+    assert (sent_report.code, sent_report.reason) == ("RollbackFailed", "repair it: keadm rollback edge")
     assert sent_report.results[-1].status == "False"
     assert sent_report.to_version == ""
 
