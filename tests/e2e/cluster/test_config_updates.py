@@ -151,7 +151,8 @@ def test_setting_that_stops_only_new_pods_waits_at_its_canary_until_it_is_undone
     cluster.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "next"}, "spec": spec})
 
     wait_for_rollout(cluster, "pids", 600, reason="HealthUnknown")
-    assert "new Pod default/next did not start" in workstation.type("beehive rollout describe pids")
+    described = " ".join(workstation.type("beehive rollout describe pids").split())
+    assert "new Pod default/next did not start" in described, described
     assert hosts_with("podPidsLimit") == [canary]
 
     workstation.type("beehive rollout undo pids --yes")
