@@ -23,7 +23,8 @@ class EndedJobs:
 
     def find_deleted(self, stored: Sequence[NodeUpgradeJob], now: float) -> list[NodeUpgradeJob]:
         """Remember the stored jobs, and return the latest of those that are gone. Forget the others."""
-        gone = self._jobs.keys() - {job.metadata.uid for job in stored}
+        known = {uid for uid, job in self._jobs.items() if not job.spec.rehearse}  # A rehearsal changes nothing.
+        gone = known - {job.metadata.uid for job in stored}
         deleted = []
         room = _MAX_ENTRIES
         for job in sorted((self._jobs[uid] for uid in gone), key=_ended_at, reverse=True):

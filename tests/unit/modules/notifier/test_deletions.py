@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodes.last_change import LAST_CHANGE
 from beehive.api.objects.noderollout import UID_LABEL
+from beehive.api.objects.nodeupgradejob import Rehearse
 from beehive.messages.kubernetes import JobEnded
 from modules.taskmanager.cloud.features.cordon.rules import _record
 from tests.support.fakes.jobs import an_entry
@@ -37,6 +38,24 @@ def test_failure_of_an_expired_job_reaches_a_receiver_that_was_down(tmp_path, is
     in_virtual_time(scenario)
     assert cluster.received["dead"] == ["Job north has failed"]
     assert cluster.titles.count("Job north has failed") == 1
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+@pytest.mark.parametrize("result", [("Skipped", "Rehearsed"), ("Failure", "CheckFailed")])
+def test_rehearsal_causes_no_message_even_after_its_deletion(tmp_path, result, is_listed):
+    cluster = NotifierHarness(tmp_path)
+    work = ended(*result, ttl_seconds_after_finished=3600, rehearse=Rehearse())
+    cluster.nodes, cluster.jobs = [host()], [work] if is_listed else []
+
+    async def scenario():
+        async with cluster.leader() as peers:
+            peers.publish(JobEnded(job=work))
+            await asyncio.sleep(HOUR)
+            cluster.jobs = []
+            await asyncio.sleep(HOUR)
+
+    in_virtual_time(scenario)
+    assert cluster.titles == []
 
 
 @pytest.mark.parametrize("work", [ended("Successful"), reboot("Successful")], ids=["upgrade", "reboot"])
