@@ -240,7 +240,7 @@ def _conclude(case: Case, soak: Soak, memory: NodeSoak | None, due: float, *, ha
             return Verdict(Finding.PROVED, due=0.0)
         return Verdict(Finding.INTERRUPTED, excess) if excess else Verdict(Finding.AWAY)
     if health.pods and soak.length:  # The application may be at fault. A promotion accepts that.
-        return Verdict(Finding.UNKNOWN, f"{health.pods} after the upgrade", is_of_pods=True)
+        return Verdict(Finding.UNKNOWN, f"{health.pods} after the change", is_of_pods=True)
     if soak.now < due:
         return Verdict(Finding.INTERRUPTED if excess else Finding.RUNNING, excess, due)
     if unknown := _explain_unknown(case, health):

@@ -152,7 +152,7 @@ def test_setting_that_stops_only_new_pods_waits_at_its_canary_until_it_is_undone
 
     wait_for_rollout(cluster, "pids", 600, reason="HealthUnknown")
     described = " ".join(workstation.type("beehive rollout describe pids").split())
-    assert "new Pod default/next did not start" in described, described
+    assert "New Pod default/next did not start" in described, described
     assert hosts_with("podPidsLimit") == [canary]
 
     workstation.type("beehive rollout undo pids --yes")

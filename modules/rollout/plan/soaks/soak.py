@@ -306,7 +306,7 @@ def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
     verdict = soak.evidence.verdicts[names[0]]
     why = verdict.reason or UNANSWERED
     if verdict.is_of_pods:
-        remedy = "repair or delete the Pod, or, if the release is not the cause, end the soak"
+        remedy = "repair or delete the Pod, or, if the change is not the cause, end the soak"
         command = f"beehive rollout promote {soak.snapshot.rollout.metadata.name}"
         return waiting_step(reason, why, names, remedy=remedy, command=command)
     return waiting_step(reason, f"{why}, so the target's health is unknown", names)
