@@ -222,10 +222,10 @@ def _bar(row: StageStatus, width: int) -> str:
     return "█" * full + "░" * (width - full)
 
 
-def soak_end(stage: Stage, row: StageStatus) -> float | None:
+def soak_end(rollout: NodeRollout, stage: Stage, row: StageStatus) -> float | None:
     """Return when the stage's soak ends, or None if it does not soak or waits for hosts to return."""
     began = parse_time(row.soak_start_time)
-    if row.phase != api.SOAKING or began is None:
+    if stage_phase(rollout, row) != api.SOAKING or began is None:
         return None
     # Either field shows that the cloud computes the end. It leaves the end out while too many hosts are away.
     if row.soak_end_time or row.soaks:
@@ -235,7 +235,7 @@ def soak_end(stage: Stage, row: StageStatus) -> float | None:
 
 def _then(rollout: NodeRollout, stage: Stage, row: StageStatus, now: float) -> str:
     """Return the cell of the column THEN: what follows the stage's jobs, and how far that has come."""
-    left = (soak_end(stage, row) or now) - now
+    left = (soak_end(rollout, stage, row) or now) - now
     promoter = f" by {one_line(row.promoted_by)}" if row.promoted_by else ""
     parts = (
         gates(stage),

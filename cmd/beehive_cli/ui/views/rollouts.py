@@ -135,7 +135,7 @@ def _count_in_progress(jobs: Sequence[OwnedJob]) -> Counter[str]:
 
 
 def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus, in_progress: int) -> dict[str, object]:
-    soak_end = render.soak_end(stage, row)
+    soak_end = render.soak_end(rollout, stage, row)
     rest = max(0, row.total - row.upgraded - row.failed - row.skipped - row.rolled_back)
     in_progress = min(in_progress, rest)  # A job's status may be newer than the rollout's.
     return {

@@ -27,6 +27,16 @@ DAY = 86400
 HALF = {"failureTolerate": "50%"}
 
 
+def test_stage_that_is_undone_shows_no_time_left():
+    sim = soaking()
+    assert "left)" in "".join(render.overview(sim.rollout, sim.now, None))
+
+    sim.patch(actions.undo(sim.rollout))
+    sim.run()
+
+    assert "left)" not in "".join(render.overview(sim.rollout, sim.now, None))
+
+
 # ---- hosts that are away --------------------------------------------------------------------------------------------
 
 
