@@ -24,7 +24,8 @@ class _NewPods:
     """Finds a change that leaves the running Pods alone, and lets no other one start.
 
     The runtime knows nothing of a Pod without a sandbox. A Pod may also lack a volume or an image by its own fault,
-    so one that starts clears the change. A Pod in the host's network shows nothing about the others' network.
+    so one that starts clears the change. The deletion of a Pod does not, and a Pod in the host's network shows nothing
+    about the others' network.
     """
 
     def __init__(self, before: PodProbeSection) -> None:
@@ -32,14 +33,14 @@ class _NewPods:
         self._has_started = self._has_network = False
         self._next_look = -math.inf
         self._waiting_since: dict[str, float] = {}
-        self._late: list[str] = []
+        self._late: dict[str, Pod] = {}
 
     def find_doubt(self, witness: Witness, now: float) -> str | None:
         """Name the Pods that do not start. Raises UnavailableError."""
         if not self._has_network and (self._late or now >= self._next_look):
             self._next_look = now + _START_SECONDS
             self._look(witness.observe({}), now)
-        return f"new {rules.name_pods(self._late)} did not start" if self._late else None
+        return f"new {rules.name_pods(sorted(self._late))} did not start" if self._late else None
 
     def _look(self, scene: Scene, now: float) -> None:
         if scene.desired.assigned is None:
@@ -50,8 +51,8 @@ class _NewPods:
         self._has_network |= any(not pod.spec.host_network for pod in started)
         waiting = {uid: pod for uid, pod in new.items() if self._should_start(pod) and not rules.is_pulling(pod, scene)}
         self._waiting_since = {uid: self._waiting_since.get(uid, now) for uid in waiting}
-        late = (uid for uid, since in self._waiting_since.items() if now - since >= _START_SECONDS)
-        self._late = sorted(waiting[uid].name for uid in late)
+        late = [waiting[uid] for uid, since in self._waiting_since.items() if now - since >= _START_SECONDS]
+        self._late = {pod.name: pod for pod in late or self._late.values() if self._should_start(pod)}
 
     def _should_start(self, pod: Pod) -> bool:
         is_cleared = self._has_started if pod.spec.host_network else self._has_network

@@ -25,7 +25,7 @@ from modules.rollout.plan.nodes.classify import Snapshot
 from modules.rollout.plan.soaks import decisions, earlier_series
 from modules.rollout.plan.soaks.evidence import Evidence, of_stage, wait_for_absent
 from modules.rollout.plan.soaks.verdicts import SoakJudge
-from modules.rules.attention import inconclusive
+from modules.rules.attention import inconclusive, undo
 from modules.rules.soak import running_time
 from modules.rules.soak.judge import UNANSWERED, Finding, Verdict
 
@@ -306,7 +306,8 @@ def _wait_for_unknown(soak: _Soak, names: Sequence[str], reason: str) -> Step:
     verdict = soak.evidence.verdicts[names[0]]
     why = verdict.reason or UNANSWERED
     if verdict.is_of_pods:
-        remedy = "repair or delete the Pod, or, if the change is not the cause, end the soak"
+        otherwise = "if the change is not the cause, repair or replace the Pod, or end the soak"
+        remedy = "; ".join(filter(None, (undo.advise(soak.snapshot.rollout), otherwise)))
         command = f"beehive rollout promote {soak.snapshot.rollout.metadata.name}"
         return waiting_step(reason, why, names, remedy=remedy, command=command)
     return waiting_step(reason, f"{why}, so the target's health is unknown", names)

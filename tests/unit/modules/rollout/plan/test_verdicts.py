@@ -157,8 +157,8 @@ def test_stopped_pod_holds_the_stage_and_rolls_nothing_back(way_on):
     sim.run(60)
     assert "Pod shop/till stopped running" in sim.status.waiting
     sim.run(86400)
-    assert "repair or delete the Pod" in sim.status.waiting
-    assert "beehive rollout promote" in sim.status.waiting
+    assert "repair or replace the Pod" in sim.status.waiting
+    assert 0 < sim.status.waiting.find("beehive rollout undo") < sim.status.waiting.find("beehive rollout promote")
     assert "health is unknown" not in sim.status.waiting
     assert sim.status.failure is None
     assert sim.versions(BROKER) == {NEW: 1, OLD: 3}

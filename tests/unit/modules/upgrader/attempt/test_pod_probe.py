@@ -216,7 +216,8 @@ WAITS_FOR_IMAGE = with_new(NEXT).running | {"next": replace(running(uid="next")[
 NEW_PODS = {
     "none": ([with_new()], [None]),
     "starts": ([with_new(NEXT, started=["next"])], [None]),
-    "gets no sandbox, and is deleted": ([with_new(NEXT), with_new()], [STUCK, None]),
+    "gets no sandbox, and is deleted": ([with_new(NEXT), with_new()], [STUCK, STUCK]),
+    "is replaced": ([with_new(NEXT), with_new(), with_new(new_pod("job"), started=["job"])], [STUCK, STUCK, None]),
     "starts late": ([with_new(NEXT), with_new(NEXT, started=["next"])], [STUCK, None]),
     "gets a sandbox and no container": ([replace(with_new(NEXT), running=WAITS_FOR_IMAGE)], [STUCK]),
     "cannot be started": ([replace(with_new(NEXT), running=running() | exited(128, uid="next"))], [STUCK]),
