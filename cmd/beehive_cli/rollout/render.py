@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from beehive.api.objects import noderollout as api
 from beehive.api.objects import rollout_revisions
-from beehive.api.objects.config_rollouts import fields_of
+from beehive.api.objects.config_rollouts import fields_of, is_config
 from beehive.api.objects.meta import condition
 from beehive.api.objects.noderollout import NodeRollout, Stage, StageStatus
 from beehive.api.objects.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
@@ -131,10 +131,12 @@ def host_warnings(rollout: NodeRollout) -> list[str]:
 
 def compared_failures(rollout: NodeRollout) -> list[str]:
     """Return a line for the first hosts that have failed, with what was counted and what it was compared with."""
-    entries = sorted(rollout.status.comparisons or (), key=lambda entry: not entry.needs_person)
+    settled = (entry for entry in rollout.status.comparisons or () if entry.counted or not entry.asked_at)
+    entries = sorted(settled, key=lambda entry: not entry.needs_person)
     lines = []
     for entry in entries[:_SHOWN_COMPARISONS]:
-        verdict = "Bad" if entry.is_blamed else "Inconclusive"
+        is_forgiven = entry.counted and not entry.other_cause
+        verdict = "Bad" if entry.is_blamed else "Before the retry" if is_forgiven else "Inconclusive"
         lines.append(one_line(f"{verdict}: {inconclusive.describe(entry)}", _MAX_LINE_LENGTH))
     if len(entries) > len(lines):
         lines.append(f"status.comparisons has {len(entries) - len(lines):,} more.")
@@ -237,11 +239,12 @@ def _then(rollout: NodeRollout, stage: Stage, row: StageStatus, now: float) -> s
     """Return the cell of the column THEN: what follows the stage's jobs, and how far that has come."""
     left = (soak_end(rollout, stage, row) or now) - now
     promoter = f" by {one_line(row.promoted_by)}" if row.promoted_by else ""
+    is_edited = is_config(rollout) and not rollout.status.failure
     parts = (
         gates(stage),
         f"({format_duration(left)} left)" if left >= 1 else "",
         f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
-        f"({row.rolled_back:,} rolled back)" if row.rolled_back else "",
+        f"({row.rolled_back:,} {'changed since' if is_edited else 'rolled back'})" if row.rolled_back else "",
         f"(approved by {one_line(row.approved_by)})" if row.approved_by and approvals_count(rollout) else "",
         f"(promoted{promoter})" if row.promoted_time else "",
         f"({row.prefetched:,} prefetched)" if row.prefetched is not None else "",

@@ -3,6 +3,7 @@
 from asyncio import gather, sleep
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.api.objects import noderollout as api
 from beehive_cli.rollout import actions, render
@@ -59,6 +60,26 @@ def test_describe_shows_what_was_counted_and_what_it_was_compared_with(play):
         assert (
             f"  Inconclusive: {canary.name} has had 1 crash since its upgrade. In the 10 days before, it had 3 crashes."
         ) in lines
+
+
+def test_describe_does_not_call_a_failure_inconclusive_that_a_retry_has_forgiven(play):
+    @play
+    async def _(fleet):
+        def verdicts():
+            return [line.partition(":")[0] for line in render.compared_failures(fleet.cloud.rollouts[NAME])]
+
+        canaries = await fleet.release({"failureTolerate": "50%"}, size=2)
+        await fleet.cause("crash", canaries[:1], pause=30)
+        assert verdicts() == [], "the comparison is under way, which the rollout's wait says"
+        await sleep(600)
+        assert verdicts() == ["Bad"]
+
+        rollout = fleet.cloud.rollouts[NAME]  # The command asks for a failed node, and the annotation does not.
+        failed = replace(rollout, status=replace(rollout.status, failed=1))
+        fleet.cloud.annotate(NAME, actions.retry(failed)["metadata"]["annotations"])
+        await sleep(600)
+
+        assert verdicts() == ["Before the retry"]
 
 
 # ---- a failure that the host has had before -------------------------------------------------------------------------

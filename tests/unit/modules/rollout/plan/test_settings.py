@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from beehive_cli.job.manifests import validate_text as validate
-from beehive_cli.rollout import actions
+from beehive_cli.rollout import actions, render
 from modules.rules import attention
 from modules.rules.attention.model import Objects
 from tests.support.fakes.jobs import NEW
@@ -163,6 +163,7 @@ def test_change_by_hand_is_left_alone_until_a_retry():
     sim.run(HOUR)
     assert (sim.status.changed_by_hand, sim.having("a", "7")) == (1, ["edge-02"])
     assert sim.status.waiting.endswith("left alone; try these settings again: beehive rollout retry north")
+    assert "(1 changed since)" in "".join(render.overview(sim.rollout, sim.now, None))
 
     sim.configure({"a": "1", "b": "2"})
     sim.run()
