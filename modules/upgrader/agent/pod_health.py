@@ -32,7 +32,7 @@ class _NewPods:
         self._known = {*before.pod_baseline.assigned, *before.steady_pods}
         self._has_started = self._has_network = False
         self._next_look = -math.inf
-        self._waiting_since: dict[str, float] = {}
+        self._waiting_since = math.inf
         self._late: dict[str, Pod] = {}
 
     def find_doubt(self, witness: Witness, now: float) -> str | None:
@@ -49,9 +49,9 @@ class _NewPods:
         started = [new[uid] for uid, pod in scene.running.items() if uid in new and pod.has_run]
         self._has_started |= bool(started)
         self._has_network |= any(not pod.spec.host_network for pod in started)
-        waiting = {uid: pod for uid, pod in new.items() if self._should_start(pod) and not rules.is_pulling(pod, scene)}
-        self._waiting_since = {uid: self._waiting_since.get(uid, now) for uid in waiting}
-        late = [waiting[uid] for uid, since in self._waiting_since.items() if now - since >= _START_SECONDS]
+        waiting = [pod for pod in new.values() if self._should_start(pod) and not rules.is_pulling(pod, scene)]
+        self._waiting_since = min(self._waiting_since, now) if waiting else math.inf
+        late = waiting if now - self._waiting_since >= _START_SECONDS else []
         self._late = {pod.name: pod for pod in late or self._late.values() if self._should_start(pod)}
 
     def _should_start(self, pod: Pod) -> bool:

@@ -241,6 +241,18 @@ def test_agent_doubts_a_change_after_which_no_new_pod_starts(observe, scenes, do
     assert doubts_over_time(witness, *scenes) == doubts
 
 
+def test_new_pods_that_are_replaced_every_minute_do_not_each_get_new_time(observe):
+    witness = observe(running())
+    witness.upgrade()
+    health = pod_health.PodHealth(witness.node, witness.record)
+
+    for minute in range(3):
+        witness.scene = lambda minute=minute: with_new(new_pod(f"run-{minute}"))
+        doubt = health.find_doubt(60 * minute)
+
+    assert doubt == "new Pod shop/run-2 did not start"
+
+
 def test_new_pod_may_take_as_long_as_its_image_needs(observe):
     witness = observe(running())
     witness.upgrade()
