@@ -200,7 +200,8 @@ def _about_undo(rollout: NodeRollout, title: str, describe: str) -> Iterator[Not
     if status.phase != ROLLING_BACK:
         missed = undo.list_missed(rollout)
         left = "; ".join(wait.cause for wait in (*undo.list_kept(rollout), *missed))
-        cause = f"All hosts have gone back, except for {left}." if left else "All hosts have gone back."
+        whole = "All hosts have gone back." if status.rolled_back else "No host had to go back."
+        cause = f"All hosts have gone back, except for {left}." if left else whole
         cause += describe_warnings(status)
         type_ = WARNING if status.warnings else INFO if left else SUCCESS
         outcome = (

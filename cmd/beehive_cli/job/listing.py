@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from beehive.api.objects import nodeupgradejob as api
 from beehive.api.objects.kind_specs import ConfigUpdate, Pull, Reboot, work_of
 from beehive.api.objects.kinds import reference
+from beehive.api.objects.noderollout import UID_LABEL
 from beehive.api.objects.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.display.formatting import relative, since, table
 from beehive_cli.display.phases import job_phase
@@ -51,6 +52,8 @@ def change_of(job: NodeUpgradeJob, node: str | None = None) -> str:
             return "reboot if required" if work.if_required else "reboot"
         case Pull():
             return f"pull {work.summary()}"
+        case ConfigUpdate() if spec.rollback and UID_LABEL in (job.metadata.labels or {}):
+            return f"take back {spec.rollback.job}"  # Its fields are the rollout's present ones.
         case ConfigUpdate():
             return f"{'restore' if spec.is_rollback else 'set'} {work.summary()}"
     if not spec.is_rollback:

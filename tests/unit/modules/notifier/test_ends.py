@@ -12,6 +12,7 @@ from beehive.api.objects.noderollout import UID_LABEL, Failure
 from beehive.api.objects.nodeupgradejob import JobStatus
 from beehive.api.objects.waits import line_of, wait_of
 from beehive.environment import rfc3339
+from modules.notifier import notices
 from modules.rules.attention import find_problems
 from tests.support.fakes.jobs import NEW, OLD, START, an_entry, with_status
 from tests.support.notifier.harness import FAILURE, MINUTE, NotifierHarness, in_virtual_time
@@ -290,6 +291,15 @@ def test_last_word_about_an_undo_that_has_missed_an_offline_host_is_its_completi
         "was undone in part",
         "was undone",
     ]
+
+
+@pytest.mark.parametrize(("rolled_back", "text"), [(1, "All hosts have gone back."), (0, "No host had to go back.")])
+def test_end_of_an_undo_says_whether_it_has_changed_a_host(rolled_back, text):
+    rollout = completed(phase="RolledBack", failure=UNDONE, rolled_back=rolled_back)
+
+    *_, end = notices._about_undo(rollout, "Rollout north", "")
+
+    assert end.cause == text
 
 
 def test_undo_names_an_overdue_host_among_many_that_are_off_as_usual():
