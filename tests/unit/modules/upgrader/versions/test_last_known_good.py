@@ -229,7 +229,7 @@ def test_fallback_survives_a_kill_at_every_step(tmp_path, monkeypatch):
         with pytest.raises(Killed):
             run_attempt(host, plan)
         assert run_attempt(host, plan).to_version == OLDER, steps[step]
-        assert (host.memory.running, host.layout.database.read_text()) == (OLDER, "older data"), steps[step]
+        assert (host.memory.running, host.layout.database.read_text()) == (OLDER, "newer data"), steps[step]
 
 
 # ---- Everything but the backups is lost ------------------------------------------------------------------------------
@@ -260,12 +260,9 @@ async def test_host_that_lost_its_journal_and_records_returns_to_the_old_version
         for step in ("Check", "BackUp"):
             assert (await done(peers, step, attempt=attempt)).ok
         ended = await done(peers, "Upgrade", attempt=attempt)
-    assert (ended.code, ended.to_version, host.runs(), host.layout.database.read_text()) == (
-        "RolledBack",
-        OLD,
-        OLD,
-        "7",
-    )
+    assert (ended.code, ended.to_version, host.runs()) == ("RolledBack", OLD, OLD)
+    # Only the attempt that has made the backup restores the data. A later one keeps what has been written since.
+    assert host.layout.database.read_text().strip() == ("8" if attempt else "7")
 
 
 # ---- Scripts ---------------------------------------------------------------------------------------------------------
