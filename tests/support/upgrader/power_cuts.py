@@ -40,9 +40,13 @@ AS_BEFORE = "as before"
 class CutServices(MemoryServices):
     """Fake services whose own writes count as durable, since syncing them is the target's job."""
 
+    set_aside = Path("/nonexistent")
+
     def boot(self) -> None:
         super().boot()
-        self._files.catch_up(*files_of(self.database))  # type: ignore[attr-defined]
+        # SQLite also merges the log of a copy that a rollback has set aside, when keadm reads its objects.
+        for database in (self.database, *self.set_aside.glob(f"**/{self.database.name}")):
+            self._files.catch_up(*files_of(database))  # type: ignore[attr-defined]
 
 
 class CutDisk(RecordingFiles):
@@ -66,6 +70,7 @@ class CutHost(MemoryHost):
         Host.__init__(self, config, files=self.disk, services=self.memory)
         self.memory.executable, self.memory.database = self.layout.executable, data_of(self.layout)
         self.memory.starts = [""] * starts
+        self.memory.set_aside = self.layout.aside
         disk.database = self.memory.database
 
     @property
