@@ -27,7 +27,8 @@ class FactIndex:
         """The nodes that the next update must observe."""
         self._claim: Claim | None = None
         self._unrecorded = ""
-        """The status's `unrecordedVersion`. If it or the claim changes, all nodes are stale."""
+        self._version = ""
+        """The status's `unrecordedVersion`, and the template's version. If one or the claim changes, all are stale."""
         self._jobs: dict[str, OwnedJob] = {}
         self._entries: dict[str, dict[str, NodeEntry]] = {}
         """By node and by the name of a job, the node's entry."""
@@ -46,9 +47,10 @@ class FactIndex:
         self, rollout: NodeRollout, owned: Sequence[OwnedJob], claim: Claim, observed: Observed, unrecorded: str
     ) -> set[str]:
         """Observe the nodes whose facts may have changed, and return their names."""
-        if claim is not self._claim or unrecorded != self._unrecorded:
+        version = rollout.spec.template.version  # That of a following rollout changes without an edit.
+        if claim is not self._claim or (unrecorded, version) != (self._unrecorded, self._version):
             self._claim = claim
-            self._unrecorded = unrecorded
+            self._unrecorded, self._version = unrecorded, version
             self._stale.update(observed.nodes)
         self._update_jobs(owned)
         self._stale.update(*(names for at, names in self._expiring.items() if at <= observed.now))

@@ -427,6 +427,7 @@ def test_failed_release_is_no_floor():
 
 def test_reach_is_measured_from_what_the_nodes_run():
     sim = RolloutSimulation()
+    sim.checks_cache = True  # The server's turn depends on the version, which the source changes.
     add_k3s_node(sim, "server", "server", K3S_NEXT)
     sim.look_up = Source("v1.32.1+k3s1")
     sim.apply(template={"version": K3S_OLD}, follow=STABLE)
