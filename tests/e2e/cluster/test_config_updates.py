@@ -1,6 +1,7 @@
 """ConfigUpdateJobs and ConfigRollouts on real kubelets. The tests leave the hosts as they found them."""
 
 import contextlib
+import time
 
 import pytest
 import yaml
@@ -153,10 +154,14 @@ def test_setting_that_stops_only_new_pods_waits_at_its_canary_until_it_is_undone
     wait_for_rollout(cluster, "pids", 600, reason="HealthUnknown")
     described = " ".join(workstation.type("beehive rollout describe pids").split())
     assert "New Pod default/next did not start" in described, described
+    assert "beehive rollout undo pids" in described
+
+    cluster.api.kubectl("delete", "pod/next")
+    time.sleep(180)  # The soak would have ended.
+    assert cluster.api.get("configrollout", "pids")["status"]["reason"] == "HealthUnknown"
     assert hosts_with("podPidsLimit") == [canary]
 
     workstation.type("beehive rollout undo pids --yes")
     wait_for_rollout(cluster, "pids", phase="RolledBack")
-    cluster.api.kubectl("delete", "pod/next")
     cluster.run_pod("next", canary)
     cluster.api.kubectl("delete", "pod/next")
