@@ -88,13 +88,14 @@ class Assignments:
                     progress.ended[Start(owner.uid, node, owner.attempt)] = obstacle
         return progress
 
-    def prepare(self) -> None:
+    async def prepare(self) -> None:
         """Advance every assigned node through the steps, and undo the steps, last first, on all other nodes."""
         owners = self._cache.owners
         for step in self._needed_steps:
             step.prepare(owners)
             # Only the nodes that have passed this step go on to the next.
             owners = {node: owner for node, owner in owners.items() if step.is_ready(node, owner)}
+            await self._term.yielder.after(len(self._cache.owners))
         for node in self._unprepared & owners.keys():
             self._record_prepared(node)
         for step in reversed(self._steps):

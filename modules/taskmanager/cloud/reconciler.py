@@ -126,7 +126,7 @@ class Reconciler:
         """Act on the statuses that are stored already: prepare, start, cancel and release their nodes."""
         self._assignments.find_owners()
         await self._term.yielder.pause()
-        self._assignments.prepare()
+        await self._assignments.prepare()
         await self._assignments.dispatch(plan)
         await self._orphans.acknowledge_recorded()
         for feature in self._features:

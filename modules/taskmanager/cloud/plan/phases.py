@@ -9,7 +9,7 @@
   as a new one if it has no nodes. Any other edit only updates the observed generation.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Generator, Sequence
 
 import msgspec
 
@@ -22,7 +22,6 @@ from beehive.api.objects.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     INIT,
-    NEW,
     PENDING,
     SKIPPED,
     UNKNOWN,
@@ -68,12 +67,18 @@ from modules.taskmanager.cloud.rules.summary import (
 _replace = msgspec.structs.replace
 _NOT_RETRIED = "not retried while it was offline; repair or hold it first. "
 _WITHOUT_TARGET = (codes.NO_SUCH_TARGET, codes.NOT_AN_EDGE_NODE)
-Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
-def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
-    """Return the job's next status, which equals the stored one if there is nothing to do."""
-    status = _new(job, context) if begins(job) else PHASES[job.status.phase](job, context)
+def next_status(job: NodeUpgradeJob, context: PlanContext) -> Generator[None, None, JobStatus]:
+    """Return the job's next status, which equals the stored one if there is nothing to do. Yield during long work."""
+    if begins(job):
+        status = _new(job, context)
+    elif job.status.phase in (COMPLETED, FAILURE):
+        status = _ended(job, context)
+    elif job.status.phase in (INIT, IN_PROGRESS):
+        status = yield from _open(job, context)
+    else:
+        raise ValueError(f"the job has the unknown phase {job.status.phase!r}")
     return with_logs(job, status, context.updates.reports.get(job.metadata.uid, {}))
 
 
@@ -118,7 +123,7 @@ def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now:
 # ---- open --------------------------------------------------------------------------------------------------------
 
 
-def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+def _open(job: NodeUpgradeJob, context: PlanContext) -> Generator[None, None, JobStatus]:
     """Return the next status of a job in Init or InProgress. The steps update `entries` in place."""
     if is_auto_suspended(job):
         return _plan_auto_suspended(job, context)
@@ -137,7 +142,7 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     _skip_pending(job, entries, context.now)
 
     # Gates may fail nodes during the assignment and so exceed the budget, which is why the skip is repeated.
-    notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
+    notes = [] if job.spec.suspend or job.spec.abort else (yield from assign(job, entries, context))
     _skip_pending(job, entries, context.now)
     # Show failed prefetches in `status.waiting` too.
     notes += [
@@ -351,6 +356,3 @@ def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if not status.pending:
         return _with_observed_generation(job, _replace(status, observed_retry=job.spec.retry), context.now)
     return _with_summary(job, status, (), context)
-
-
-PHASES: Mapping[str, Phase] = {NEW: _new, INIT: _open, IN_PROGRESS: _open, COMPLETED: _ended, FAILURE: _ended}

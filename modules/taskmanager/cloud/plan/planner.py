@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import product
+from itertools import islice, product
 
 from beehive.api.nodes.node import Node
 from beehive.api.objects.kinds import kind_of
@@ -52,13 +52,18 @@ class Planner:
         self._statuses: dict[str, JobStatus] = {}
         self._start: list[Start] = []
         self._outside_window: list[Start] = []
+        self._unfinished: Iterator[None] | None = None
+        """The rest of the planning of the current job."""
 
     def steps(self) -> Iterator[tuple[Callable[[NodeUpgradeJob], None], NodeUpgradeJob]]:
         """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
-        return product(
-            (self._claim_running, self._claim_pending, self._merge_reports, self._plan_job, self._collect_starts),
-            [job for job in self._order if not is_settled(job, self._context)],
-        )
+        jobs = [job for job in self._order if not is_settled(job, self._context)]
+        yield from product((self._claim_running, self._claim_pending, self._merge_reports), jobs)
+        for job in jobs:
+            self._unfinished = self._plan_job(job)
+            while self._unfinished:
+                yield self._plan_part, job
+        yield from product((self._collect_starts,), jobs)
 
     def result(self) -> Plan:
         """Return the plan that the steps produced."""
@@ -79,12 +84,18 @@ class Planner:
         if uid not in self._updates.postponed and not job.metadata.deletion_timestamp:
             self._context.merged[uid] = merged_entries(job, self._updates.reports.get(uid, {}), self._context.now)
 
-    def _plan_job(self, job: NodeUpgradeJob) -> None:
+    def _plan_part(self, _job: NodeUpgradeJob) -> None:
+        """Plan the current job up to its next pause. After an exception, nothing is left of it."""
+        planning, self._unfinished = self._unfinished, None
+        for _ in islice(planning or (), 1):
+            self._unfinished = planning
+
+    def _plan_job(self, job: NodeUpgradeJob) -> Iterator[None]:
         """Compute the job's next status if its reports were merged, since the write acknowledges all of them."""
         uid = job.metadata.uid
         if uid not in self._context.merged:
             return
-        status = next_status(job, self._context)
+        status = yield from next_status(job, self._context)
         if status != job.status:
             self._statuses[uid] = status
 

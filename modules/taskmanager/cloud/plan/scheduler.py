@@ -1,6 +1,6 @@
 """Choose the nodes to start next, within the job's concurrency and failure budget. Older jobs have priority."""
 
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 
 import msgspec
 
@@ -28,6 +28,7 @@ from modules.taskmanager.cloud.rules.summary import Note
 
 _LARGE_BATCH = 500
 _AHEAD = 8
+_NODES_PER_PAUSE = 1000
 
 
 def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:
@@ -44,10 +45,11 @@ def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:
     return batch // _AHEAD if status.phase == INIT and batch > _LARGE_BATCH else 0
 
 
-def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> list[Note]:
+def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> Generator[None, None, list[Note]]:
     """Assign Pending nodes to the free slots. Return a note for each node that must wait despite a free slot.
 
-    The failure budget is checked before each assignment, so a node that a gate fails counts at once.
+    The failure budget is checked before each assignment, so a node that a gate fails counts at once. The gates take
+    tens of microseconds for each node, so in a large job this yields at intervals, to let the event loop run.
     """
     notes: list[Note] = []
     slots = (head_start(job.spec, job.status) or job.spec.concurrency) - in_flight(entries)
@@ -60,6 +62,8 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     note_last_end(job, entries, context)
     note_clearance(job, entries, context)
     for index, entry in _in_turn(job, entries):
+        if (index + 1) % _NODES_PER_PAUSE == 0:
+            yield
         if slots <= 0 or budget.is_overdrawn:
             break
 
