@@ -82,7 +82,8 @@ class PodHealth:
         return "the container runtime does not list the Pods"
 
     def _compare(self, witness: Witness) -> str | None:
-        if not self._needs_explanation(Scene(witness.running())):  # Only then is the API server asked.
+        # The API server is asked only if the runtime shows something to explain.
+        if not (self._pods and self._needs_explanation(Scene(witness.running()))):
             return None
         scene = witness.observe(self._pods)
         watched, disturbances = rules.follow(self._pods, scene, self._baseline, _TERMS)
