@@ -61,7 +61,7 @@ class Planner:
         yield from product((self._claim_running, self._claim_pending, self._merge_reports), jobs)
         for job in jobs:
             self._unfinished = self._plan_job(job)
-            while self._unfinished:
+            while self._unfinished is not None:
                 yield self._plan_part, job
         yield from product((self._collect_starts,), jobs)
 
