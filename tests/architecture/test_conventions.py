@@ -23,6 +23,14 @@ def test_no_generic_module_names(term: str) -> None:
     assert [relative(path) for path in PYTHON if term in path.with_suffix("").parts] == []
 
 
+def test_long_tests_exist() -> None:
+    """pytest ignores a name that matches nothing, so a renamed test would return to `.ci/run` unnoticed."""
+    entries = re.findall(r"^(tests/\S+\.py)(?:::(\w+))?", (TOP / "tests/long.txt").read_text(), re.MULTILINE)
+
+    assert entries
+    assert [(file, name) for file, name in entries if name not in (TOP / file).read_text()] == []
+
+
 def test_cmd_does_not_shadow_standard_module() -> None:
     """`pdb` imports the standard module `cmd`, which this directory would shadow if it had an __init__.py."""
     assert not (TOP / "cmd" / "__init__.py").exists()
