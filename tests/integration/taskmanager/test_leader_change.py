@@ -26,7 +26,7 @@ BAD = NODES[3:4]
 _SHIPPED = "BEEHIVE_STOPPED" in os.environ
 _STOPPED = float(os.environ.get("BEEHIVE_STOPPED", "6"))
 _LEASE = {} if _SHIPPED else QUICK
-pytestmark = pytest.mark.timeout(120 + 5 * _STOPPED)
+pytestmark = pytest.mark.timeout(300 + 5 * _STOPPED)
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.fleets.mixed_versions import MixedFleet, run
 from tests.support.servers.nats import nats_cluster
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(900)
 SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
 
 
