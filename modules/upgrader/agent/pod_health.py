@@ -82,8 +82,8 @@ class PodHealth:
         return "the container runtime does not list the Pods"
 
     def _compare(self, witness: Witness) -> str | None:
-        # The API server is asked only if the runtime shows something to explain.
-        if not (self._pods and self._needs_explanation(Scene(witness.running()))):
+        """Ask the runtime even if no Pod is watched, because one that does not answer must hold the stage."""
+        if not self._needs_explanation(Scene(witness.running())):  # Only then is the API server asked.
             return None
         scene = witness.observe(self._pods)
         watched, disturbances = rules.follow(self._pods, scene, self._baseline, _TERMS)
