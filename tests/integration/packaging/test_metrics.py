@@ -30,7 +30,7 @@ from tests.support.servers.processes import with_free_ports
 from tests.support.servers.prometheus import Prometheus
 from tests.support.tools.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(400)
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
 DASHBOARD = json.loads((TOP / "configs" / "grafana" / "beehive.json").read_text(encoding="utf-8"))
 SCENARIO = Scenario(
