@@ -271,6 +271,17 @@ def test_host_without_running_pods_doubts_only_a_pod_that_is_new(observe, before
     assert doubts_over_time(witness, Scene({}, Desired([NEXT], []))) == [doubt]
 
 
+def test_host_without_running_pods_doubts_a_silent_runtime_at_every_look(observe):
+    witness = observe({})
+    witness.pods = lambda: Desired([], [])
+    witness.upgrade()
+    health = pod_health.PodHealth(witness.node, witness.record)
+
+    witness.observations = [None]
+
+    assert {health.find_doubt(second) for second in (0, 10, 20)} == {"the container runtime does not list the Pods"}
+
+
 def test_agent_seldom_asks_for_new_pods_and_gives_them_time(observe):
     witness = observe(running())
     witness.upgrade()
