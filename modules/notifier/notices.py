@@ -195,7 +195,7 @@ def _about_undo(rollout: NodeRollout, title: str, describe: str) -> Iterator[Not
     revision = str(status.revision)
     at = parse_time(status.progress_time)
     watch = f"beehive rollout watch {rollout.metadata.name}"
-    cause = "Its hosts return to their previous versions."
+    cause = "Its hosts return to what they had before."
     yield Notice(f"{uid}/undoing", revision, f"{title} is being undone", cause, watch, INFO, at)
     if status.phase != ROLLING_BACK:
         missed = undo.list_missed(rollout)

@@ -302,6 +302,12 @@ def test_end_of_an_undo_says_whether_it_has_changed_a_host(rolled_back, text):
     assert end.cause == text
 
 
+def test_beginning_of_an_undo_speaks_of_no_version_because_it_may_be_a_setting():
+    (begun,) = notices._about_undo(completed(phase="RollingBack", failure=UNDONE), "Rollout north", "")
+
+    assert begun.cause == "Its hosts return to what they had before."
+
+
 def test_undo_names_an_overdue_host_among_many_that_are_off_as_usual():
     record = {"result": "Succeeded", "runs": NEW}
     hosts = [host(name, OFF, version=NEW, left=2 * HOUR, record=record) for name in "abcd"]
