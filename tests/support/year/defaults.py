@@ -106,7 +106,7 @@ class DefaultFleet(WeekFleet):
         if not self.fault:
             result["good failed"] = phase in ("Failure", "Failed")
             result["good unfinished after a week"] = phase not in ("Completed", "Failure", "Failed")
-            result["messages for good"] = len(self.outcome.messages)
+            result["messages per good release"] = len(self.outcome.messages)
             return
         result["hosts that bad reached"] = len(self._installs)
         result["bad completed"] = phase == "Completed"

@@ -444,8 +444,8 @@ def summarise(cases, stopped_by_chance=()):
         "bad not told within a day": sum(case["told_late"] for case in bad),
         "good wait for a person": sum(case["waits"] for case in good),
         "nobody told": sum(bool(case["untold"]) for case in cases),
-        "median messages for good": statistics.median(messages),
-        "most messages for good": max(messages),
+        "median messages per good release": statistics.median(messages),
+        "most messages per good release": max(messages),
     }
 
 
