@@ -185,6 +185,9 @@ def test_replaced_release_waits_for_an_undo_and_a_retry(site, is_gap_seen):
     site.request(actions.undo)
     site.wait(phase="RolledBack")
     site.request(actions.retry)
+    site.wait(phase="AwaitingApproval")  # The earlier approval has ended with the undo.
+    assert other.starts() == [FIRST]
+    site.request(actions.approve, "canary")
     site.wait(phase="Completed", done="2/2")
     assert content_on(canary) == content_on(other) == "corrected"
 
