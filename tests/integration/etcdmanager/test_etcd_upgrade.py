@@ -35,7 +35,7 @@ def revision_of_snapshot(cluster, name, root):
 
 
 async def test_gate_conditions_learners_and_snapshots_work_at_each_step(tmp_path):
-    new = str(build(NEW_ETCD))
+    new, removed = str(build(NEW_ETCD)), set()
     with FaultyCluster(tmp_path, 3) as cluster:
         async with open_gate(cluster) as gate:
             for index, name in enumerate(cluster.voters):
@@ -50,10 +50,13 @@ async def test_gate_conditions_learners_and_snapshots_work_at_each_step(tmp_path
                 assert (await gate.closed()).keys() == {leader, slow, other}
                 cluster.heal()
                 await gate.opens()
-                inspections = gate.result.observed.inspections.values()
-                assert all(len(one.connected) == 2 for one in inspections)
+                inspections = gate.result.observed.inspections
+                assert len(inspections) == 3
+                for member_id, one in inspections.items():
+                    # Until it restarts, a member's gauge may still show a peer that was removed while it ran.
+                    assert one.connected - removed == inspections.keys() - {member_id}
                 if index == 1:
-                    await promote_and_remove_a_learner(cluster)
+                    removed.add(await promote_and_remove_a_learner(cluster))
 
 
 def count_snapshots(log):
@@ -97,9 +100,11 @@ async def test_members_from_before_3_6_11_survive_the_step_to_3_7(tmp_path):
 
 
 async def promote_and_remove_a_learner(cluster):
+    """Return the ID that the learner had."""
     async with watching(cluster) as watch:
         watch.named = [*cluster.voters, "learner"]
         cluster.learner("")
-        await watch.until(lambda result: reasons(result, "learner") == ["MemberNotLearner"], 60)
+        promoted = await watch.until(lambda result: reasons(result, "learner") == ["MemberNotLearner"], 60)
         watch.removals = frozenset({"node-of-learner"})
         await watch.until(lambda result: reasons(result, "learner") == ["NotAMember"], 60)
+    return next(member.id for member in promoted.observed.members if member.name == "learner")
