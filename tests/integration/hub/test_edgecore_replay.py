@@ -78,7 +78,7 @@ class EdgeCore(threading.Thread):
         """Holds back the reports."""
         self.lose = threading.Event()
         self.stop = threading.Event()
-        self._servers, self._context = servers, context
+        self._servers, self._tls = servers, context
         self._reports: list[tuple[str, str, str]] = []
 
     def run(self) -> None:
@@ -89,7 +89,7 @@ class EdgeCore(threading.Thread):
             headers = {"node_id": NODE, "project_id": "p", "ConnectionUse": "msg"}
             try:
                 with connect(
-                    f"wss://{server}/e632aba927ea4ac2b575ec1603d56f10/{NODE}/events", ssl=self._context,
+                    f"wss://{server}/e632aba927ea4ac2b575ec1603d56f10/{NODE}/events", ssl=self._tls,
                     additional_headers=headers, compression=None, proxy=None, ping_interval=None, close_timeout=1,
                 ) as link:  # fmt: skip
                     self.links += 1
