@@ -334,7 +334,7 @@ class Case:
         raise AssertionError(f"the advice does not work: {result.reason}")
 
     def play(self):
-        way_back = None
+        way_back, verified = None, {}
         for number in range(1, self.random.randrange(4, 8)):
             step = self.random.choice(
                 ("good", "good", "crash", *(("rollback", "keep", "way back") if way_back else ()))
@@ -351,6 +351,8 @@ class Case:
             else:
                 keeps = step != "rollback"
                 result = self.attempt(lambda new=new, keeps=keeps: self.roll_back(new, keeps), fails and new)
+                # The service also writes files while it stops for the rollback, which is after the verification too.
+                self.edited |= {path for path, _ in verified.items() ^ self.before.items()}
             self.left[old] = self.before
             running = old if fails else new
             assert (result.ok, self.host.memory.running) == (True, running), f"wrong result: {result.reason}"
