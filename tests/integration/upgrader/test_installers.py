@@ -129,7 +129,7 @@ class Yarn(Npm):
     CHECK = ("check", "--verify-tree")
 
     def variables(self, registry):
-        return {"YARN_REGISTRY": registry}
+        return {"YARN_REGISTRY": registry, "DISABLE_V8_COMPILE_CACHE": "1"}  # It would stay in TMPDIR.
 
     def relock(self, top, state):
         """yarn would choose the newest versions again."""
