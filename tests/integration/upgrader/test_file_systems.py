@@ -36,6 +36,11 @@ def test_generated_hosts(tmp_path, generator, first, count):
     assert run(*python, "-m", f"tests.support.upgrader.{generator}", tmp_path, *seeds) == ""
 
 
+def test_rollback_does_not_rewrite_a_file_on_a_new_volume_among_the_settings(tmp_path):
+    python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)
+    assert run(*python, "-m", "tests.support.upgrader.changing_hosts", tmp_path, "192", "1") == ""
+
+
 @pytest.fixture
 def mount(tmp_path):
     """Return a function that mounts a new file system of some megabytes."""

@@ -82,7 +82,7 @@ class ChangingCase(Case):
 
     def mount_volume(self, path):
         self.mount(path, "-t", "tmpfs", "none")
-        put(path / "recording", self.random.randbytes(5000))
+        os.utime(put(path / "recording", self.random.randbytes(5000)), (1, 1))  # rsync compares whole seconds.
         self.may_refuse = True
 
     def volume_comes(self):

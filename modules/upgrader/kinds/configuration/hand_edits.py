@@ -9,6 +9,7 @@ import glob
 import hashlib
 import os
 import stat
+from operator import attrgetter
 from pathlib import Path
 
 import msgspec
@@ -19,6 +20,7 @@ from beehive.api.objects.remarks.codes import RemarkCode
 from beehive.api.values.version import same
 from beehive.errors import RejectedError
 from beehive.files import MAX_LARGE_BYTES, read_bytes
+from modules.clients.file_digests import digest_of
 from modules.upgrader.attempt.change import Change, ExtraSteps, Point, Restorer
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
@@ -294,11 +296,12 @@ class HandEdits(Part, Restorer):
                         os.fchmod(descriptor, mode)
                     finally:
                         os.close(descriptor)
+            copy = self.layout.config_copy(self.attempt.key, f"{_EDITS}-{number}")
             with self.files.pinned(self.layout.below(path)) as place:
                 if edits.kept[path] is None:
                     self.files.discard(place)
-                else:
-                    self.files.install(self.layout.config_copy(self.attempt.key, f"{_EDITS}-{number}"), place)
+                elif not _is_copy_of(place, copy):  # The restore leaves some files alone, and they may be open.
+                    self.files.install(copy, place)
         except OSError:
             return False
         return True
@@ -310,3 +313,10 @@ class HandEdits(Part, Restorer):
         if is_over or not (edits and edits.kept):
             return self._inner.with_other_settings()
         return replace(self.record.with_section(_Section, edits_undone=True), rollback_error="")
+
+
+def _is_copy_of(path: Path, original: Path) -> bool:
+    """Return whether the path is a file with the original's content, mode and owner."""
+    access = attrgetter("st_mode", "st_uid", "st_gid")
+    has_access = os.path.lexists(path) and access(path.lstat()) == access(original.stat())
+    return has_access and digest_of(path) == digest_of(original)
