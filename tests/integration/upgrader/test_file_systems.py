@@ -28,17 +28,20 @@ NOBODY = 65534
 pytestmark = [pytest.mark.root, pytest.mark.timeout(3600)]
 
 
+def failed_cases(generator, directory, first, count):
+    python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)
+    return run(*python, "-m", f"tests.support.upgrader.{generator}", directory, first, count)
+
+
 @pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts", "generated_applications"])
 @pytest.mark.parametrize(("first", "count"), [(0, 5), pytest.param(5, 295, marks=pytest.mark.exhaustive)])
 def test_generated_hosts(tmp_path, generator, first, count):
     seeds = os.environ.get("BEEHIVE_SEED", str(first)), os.environ.get("BEEHIVE_CASES", str(count))
-    python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)
-    assert run(*python, "-m", f"tests.support.upgrader.{generator}", tmp_path, *seeds) == ""
+    assert failed_cases(generator, tmp_path, *seeds) == ""
 
 
 def test_rollback_does_not_rewrite_a_file_on_a_new_volume_among_the_settings(tmp_path):
-    python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)
-    assert run(*python, "-m", "tests.support.upgrader.changing_hosts", tmp_path, "192", "1") == ""
+    assert failed_cases("changing_hosts", tmp_path, "192", "1") == ""
 
 
 @pytest.fixture
