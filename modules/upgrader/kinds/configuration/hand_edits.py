@@ -9,7 +9,6 @@ import glob
 import hashlib
 import os
 import stat
-from operator import attrgetter
 from pathlib import Path
 
 import msgspec
@@ -66,6 +65,8 @@ class Edits(Struct):
 
     kept: dict[str, Content] = {}
     """The content that each edited file gets after the restore."""
+    restored: dict[str, list[str]] = {}
+    """The digests that each of them can have after the restore: the backup's, and that with the fields of jobs."""
     lost: list[str] = []
     """The files that lose a change which may be a person's."""
     colliding: dict[str, Content] = {}
@@ -169,6 +170,8 @@ def find_edits(host: Host, version: str, installed: str, *, keeps_all: bool = Fa
                 is_whole &= has_all
         if wanted != restored:
             edits.kept[path] = wanted
+            contents = (one for one in (saved.get(path), restored) if one is not None)
+            edits.restored[path] = [f"sha256:{hashlib.sha256(one).hexdigest()}" for one in contents]
         if not is_whole and wanted != now:
             edits.lost.append(path)
             if snapshots and not (is_generated or any(path in snapshot.of_service for snapshot in snapshots)):
@@ -250,11 +253,12 @@ class HandEdits(Part, Restorer):
         if edits is None or is_reverted(self.plan):
             return
         is_tried = not (self.record.section(_Section).edits_undone or self.record.fallback)
-        kept = [shown(path) for number, path in enumerate(edits.kept) if is_tried and self._repeat(edits, number, path)]
+        numbers = {path: number for number, path in enumerate(edits.kept) if not self._is_left(edits, path)}
+        kept = [shown(path) for path, number in numbers.items() if is_tried and self._repeat(edits, number, path)]
         rewound = {item for remark in self.record.remarks_with(RemarkCode.REWOUND) for item in remark.items}
         self.record = self.record.with_remarks(replacing=(RemarkCode.REWOUND,))
         self.remark(RemarkCode.REWOUND, sorted(rewound.difference(kept).union(map(shown, edits.lost))))
-        self.remark(RemarkCode.SETTINGS_UNDONE, [path for path in map(shown, edits.kept) if path not in kept])
+        self.remark(RemarkCode.SETTINGS_UNDONE, [path for path in map(shown, numbers) if path not in kept])
         self.remark(RemarkCode.SETTINGS_KEPT, kept)
 
     def _save(self) -> None:
@@ -282,6 +286,12 @@ class HandEdits(Part, Restorer):
         except OSError:  # A full disk must not prevent the rollback.
             self.remark(RemarkCode.SETTINGS_NOT_SAVED, sorted(map(shown, {*edits.kept, *edits.lost})))
 
+    def _is_left(self, edits: Edits, path: str) -> bool:
+        """Return whether the restore has left a file alone, as on a new volume. Another process may be writing it."""
+        with contextlib.suppress(OSError), self.files.pinned(self.layout.below(path)) as place:
+            return stat.S_ISREG(place.lstat().st_mode) and digest_of(place) not in edits.restored[path]
+        return False
+
     def _repeat(self, edits: Edits, number: int, path: str) -> bool:
         """Give a restored file its edits, and return whether that has worked. No symlink is followed."""
         try:
@@ -296,12 +306,11 @@ class HandEdits(Part, Restorer):
                         os.fchmod(descriptor, mode)
                     finally:
                         os.close(descriptor)
-            copy = self.layout.config_copy(self.attempt.key, f"{_EDITS}-{number}")
             with self.files.pinned(self.layout.below(path)) as place:
                 if edits.kept[path] is None:
                     self.files.discard(place)
-                elif not _is_copy_of(place, copy):  # The restore leaves some files alone, and they may be open.
-                    self.files.install(copy, place)
+                else:
+                    self.files.install(self.layout.config_copy(self.attempt.key, f"{_EDITS}-{number}"), place)
         except OSError:
             return False
         return True
@@ -313,10 +322,3 @@ class HandEdits(Part, Restorer):
         if is_over or not (edits and edits.kept):
             return self._inner.with_other_settings()
         return replace(self.record.with_section(_Section, edits_undone=True), rollback_error="")
-
-
-def _is_copy_of(path: Path, original: Path) -> bool:
-    """Return whether the path is a file with the original's content, mode and owner."""
-    access = attrgetter("st_mode", "st_uid", "st_gid")
-    has_access = os.path.lexists(path) and access(path.lstat()) == access(original.stat())
-    return has_access and digest_of(path) == digest_of(original)

@@ -17,6 +17,7 @@ from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.kinds.configuration.merging import merge
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.versions import planning
+from modules.upgrader.versions.restore import Restore
 from tests.support.fakes import edge_host
 from tests.support.fakes.memory_host import KillableFiles, Killed
 from tests.support.fakes.peers import alone
@@ -297,3 +298,26 @@ def test_keadm_may_be_killed_at_any_step(tmp_path):
         else:
             break
     assert step > 30
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_file_that_the_restore_leaves_is_not_replaced_by_its_earlier_copy(tmp_path, monkeypatch, is_written):
+    upgraded(tmp_path)
+    joined = put(tmp_path / "etc/shared/peers", "a\n")
+    paths = (PARTS, "/etc/shared")
+    host = Broker(tmp_path, KillableFiles(), config=CONF, files=paths, config_files=paths)
+    put(host.layout.config, f"{NEW}more=1\n")
+    inode, restore = joined.stat().st_ino, Restore.run
+
+    def while_another_process_writes(self, **options):
+        restore(self, **options)
+        if is_written:
+            joined.write_text("a\nb\n")
+
+    monkeypatch.setattr(Restore, "run", while_another_process_writes)
+    with joined.open():  # The inode's number cannot be used again while the file is open.
+        host.roll_back(keeps_data=True)
+
+    assert (joined.read_text(), joined.stat().st_ino) == ("a\nb\n" if is_written else "a\n", inode)
+    assert (host.memory.running, host.layout.config.read_text()) == (FIRST, f"{OLD}more=1\n")
+    assert not named(host, RemarkCode.SETTINGS_UNDONE)
