@@ -142,6 +142,10 @@ def _is_absent(path: Path) -> bool:
     return not os.path.lexists(path) and not any(parent.is_symlink() for parent in path.parents)
 
 
+def _digests(*contents: Content) -> list[str]:
+    return [f"sha256:{hashlib.sha256(content).hexdigest()}" for content in contents if content is not None]
+
+
 def find_edits(host: Host, version: str, installed: str, *, keeps_all: bool = False) -> Edits:
     """Return what a rollback to `version` does with the edits. With `keeps_all`, every change is one."""
     layout = host.layout
@@ -170,8 +174,7 @@ def find_edits(host: Host, version: str, installed: str, *, keeps_all: bool = Fa
                 is_whole &= has_all
         if wanted != restored:
             edits.kept[path] = wanted
-            contents = (one for one in (saved.get(path), restored) if one is not None)
-            edits.restored[path] = [f"sha256:{hashlib.sha256(one).hexdigest()}" for one in contents]
+            edits.restored[path] = _digests(saved.get(path), restored)
         if not is_whole and wanted != now:
             edits.lost.append(path)
             if snapshots and not (is_generated or any(path in snapshot.of_service for snapshot in snapshots)):
