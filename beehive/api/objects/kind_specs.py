@@ -119,7 +119,11 @@ def work_of(spec: NodeUpgradeJobSpec) -> Work | None:
 
 def summary_of(spec: NodeUpgradeJobSpec) -> str:
     """Return in a few words what the job brings to a node: its version, its images or its fields."""
-    return spec.work.summary() if isinstance(spec, TaskJobSpec) else spec.version
+    if not isinstance(spec, TaskJobSpec):
+        return spec.version
+    if spec.rollback and spec.rollback.job:  # A host takes back what that job did, whatever fields this one lists.
+        return f"the settings of {spec.rollback.job}"
+    return spec.work.summary()
 
 
 def _first(names: tuple[str, ...], if_empty: str) -> str:

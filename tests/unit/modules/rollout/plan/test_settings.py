@@ -5,6 +5,7 @@ from random import Random
 import msgspec
 import pytest
 
+from beehive.api.objects.kind_specs import summary_of
 from beehive_cli.job.listing import change_of
 from beehive_cli.job.manifests import validate_text as validate
 from beehive_cli.rollout import actions, render
@@ -120,6 +121,7 @@ def test_revert_takes_back_a_field_that_has_not_passed_and_restarts_no_other_hos
     assert sim.restarts == {name: 3 if name == canary else 1 for name in ALL}
     (taking_back,) = (job for job in sim.jobs.values() if job.spec.is_rollback)
     assert change_of(taking_back) == f"take back {taking_back.spec.rollback.job}"
+    assert summary_of(taking_back.spec) == f"the settings of {taking_back.spec.rollback.job}"
 
     sim.annotate(actions.undo(sim.rollout))
     sim.run()
