@@ -28,6 +28,7 @@ from modules.rules.attention.jobs import has_ended, is_orphan, owner_uid
 from modules.rules.attention.model import AGENT, ETCD, NODE
 from modules.rules.attention.results import find_failures
 from modules.rules.selection import matched
+from modules.taskmanager.codes import nodes as count_of
 
 _MAX_SHOWN = 3
 _ACTIVE = (
@@ -81,6 +82,8 @@ class FleetStatus(Struct, frozen=True, kw_only=True):
     """The Nodes with a target that has had a series of exits, boots or other interruptions since its upgrade."""
     unselected: dict[str, list[str]]
     """By target that has rollouts, the Nodes with that target which none of them selects."""
+    changed_by_hand: dict[str, int]
+    """By rollout, the number of Nodes that it leaves alone because somebody has changed them by hand."""
     unmanaged: int
     """The number of Nodes that are not edge nodes and have never had an agent. `versions` leaves them out."""
     old_agents: OldAgents
@@ -107,6 +110,7 @@ def summarize(objects: Objects, records: CloudRecords, now: float, repository: s
         recovered=sorted(node.summary.name for node in nodes if _has_recovered(node.summary)),
         interrupted=sorted(node.summary.name for node in nodes if _has_series(node.summary)),
         unselected=_find_unselected(objects, [node.summary for node in managed]),
+        changed_by_hand={one.metadata.name: count for one in objects.rollouts if (count := one.status.changed_by_hand)},
         unmanaged=len(nodes) - len(managed),
         old_agents=find_old_agents(objects, repository),
         etcd=summarize_etcd(records.report, records.turn, now),
@@ -221,6 +225,10 @@ def format_status(status: FleetStatus, now: float, screen: int | None, *, shows_
         if names:
             lines.append(f"  A service {state}: {some(names)}. Next: beehive node describe {names[0]}")
     lines += [f"  No rollout of {target} selects {some(names)}." for target, names in status.unselected.items()]
+    lines += [
+        f"  Rollout {name} leaves {count_of(count)} alone after a change by hand. Next: beehive rollout describe {name}"
+        for name, count in status.changed_by_hand.items()
+    ]
     lines += describe_old_agents(status.old_agents)
     # The command is not wrapped, so that it can be copied.
     command = [f"    {status.old_agents.command}"] if status.old_agents.command else []

@@ -58,6 +58,16 @@ def test_work_leaves_out_what_has_ended_and_the_jobs_of_a_rollout():
     assert [work.name for work in summarize(objects, CloudRecords(), START).work] == ["north", "own"]
 
 
+def test_hosts_that_were_changed_by_hand_are_shown_after_the_rollout_has_completed():
+    objects = objects_of(completed(name="tune", changed_by_hand=2), completed(name="done"))
+
+    status = summarize(objects, CloudRecords(), START + HOUR)
+
+    assert status.changed_by_hand == {"tune": 2}
+    line = "  Rollout tune leaves 2 nodes alone after a change by hand. Next: beehive rollout describe tune"
+    assert line in format_status(status, START + HOUR, None)
+
+
 def test_many_problems_fit_on_one_screen():
     jobs = [job(name=f"job-{number}") for number in range(50)]
 
