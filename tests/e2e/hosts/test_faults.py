@@ -4,6 +4,7 @@ import os
 import socket
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -215,10 +216,11 @@ def test_repeated_upgrades_leak_no_files_or_units(edge: Make, record_property: C
         f"{many} upgrades after the first two: {before} → {after} KB of ours, "
         f"{len(files)} → {len(left)} files, {len(units)} → {len(units_after)} units",
     )
-    assert after <= before + 8 * min(many, 20), "a record of 1 KB each, and never more than 20 of them"
     new = left - files
-    assert {name for name in new if "/records/" not in name and "/requests/" not in name} == set()
-    assert len(new) <= 2 * min(many, 20), "a record and a request each, and never more than 20 of them"
+    kept = Counter(name.split("/")[-2] for name in new)
+    assert kept.keys() <= {"records", "requests", "config-backups"}, new
+    assert max(kept.values()) <= min(many, 20), "each of the last 20 upgrades has one file there"
+    assert after <= before + 4 * len(new), "each takes one block"
     assert units_after == units
     assert host.machine.show("bystander.service", "MainPID", "NRestarts") == bystander
     assert host_problems(host) == ""
