@@ -197,7 +197,10 @@ def _with_data(
 
 
 def _is_data_wanted(host: Host, data: Sequence[Path], arguments: argparse.Namespace) -> bool:
-    _say("A rollback rewinds the data that the target includes. A member of a replicated store must include none.")
+    _say(
+        "An upgrade that fails rewinds the data that the target includes. "
+        "A member of a replicated store must include none."
+    )
     described = " and ".join(f"{path} ({_size_of(host, path) / 1e6:,.1f} MB)" for path in data)
     if arguments.data is None and not arguments.yes:
         return _ask(f"Include {described}?")
