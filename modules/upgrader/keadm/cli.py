@@ -230,7 +230,9 @@ def _add_targets_flags(targets: argparse.ArgumentParser) -> None:
     adding.add_argument("--add", metavar="UNIT", help="propose a target for this running service, check it and save it")
     adding.add_argument("--name", help="the target's name, if it is not to be named after the unit")
     adding.add_argument(
-        "--data", action=argparse.BooleanOptionalAction, help="whether a rollback rewinds the data; by default it asks"
+        "--data",
+        action=argparse.BooleanOptionalAction,
+        help="whether an upgrade that fails rewinds the data; by default it asks",
     )
     adding.add_argument("--yes", action="store_true", help="ask nothing; data is then included only with --data")
     adding.add_argument("--dry-run", action="store_true", help="print the target, and save nothing")

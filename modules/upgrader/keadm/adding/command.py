@@ -185,7 +185,7 @@ def _with_data(
     services = (service, *(observe(host, name) for name in entry.also_restart or ()))
     data = proposal.find_data(services, entry, report)
     if not data:
-        report.statements.append("No data is proposed, so a rollback rewinds none. If it should, set `database`.")
+        report.statements.append("No data is proposed, so a failed upgrade rewinds none. If it should, set `database`.")
     _print_statements(report)
     if data and _is_data_wanted(host, data, arguments):
         database, *further_data = map(str, data)
