@@ -37,7 +37,7 @@ def cluster(tmp_path_factory):
 def host(forge, cluster, service):
     machine = forge.machine()
     try:
-        subprocess.run(["resize2fs", "-f", machine.disk, "4G"], check=True, capture_output=True)
+        machine.enlarge()
         made = Bare(machine, None, edge_file())
         machine.binds |= service.binds()
         unit = f"[Service]\n{service.unit}\nEnvironment=RUINED={service.data}\n[Install]\nWantedBy=multi-user.target\n"

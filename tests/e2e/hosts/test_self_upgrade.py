@@ -24,7 +24,9 @@ def itself(forge: HostFactory) -> Iterator[Make]:
     made: list[SelfUpgradingHost] = []
 
     def make() -> SelfUpgradingHost:
-        host = SelfUpgradingHost(forge.machine(), edgecore(EDGECORE), tarball())
+        machine = forge.machine()
+        machine.enlarge()  # It has to hold the trees, backups and images of two versions.
+        host = SelfUpgradingHost(machine, edgecore(EDGECORE), tarball())
         made.append(host)
         host.machine.boot()
         host.set_up()

@@ -5,7 +5,6 @@ One host is used throughout. By default the power is cut during the swap, the ve
 """
 
 import os
-import subprocess
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -125,19 +124,12 @@ class Cuts:
             self.wrong.append(f"{self.tried[-1]}: {problem}")
 
 
-def enlarge(disk: Path) -> None:
-    """Grow the disk to hold the trees, backups and images of two versions."""
-    os.truncate(disk, 1600 << 20)
-    for command in (("e2fsck", "-fy", disk), ("resize2fs", disk)):
-        subprocess.run(command, capture_output=True, check=True)
-
-
 @pytest.mark.timeout(3600 if _ALL else 1200)  # After a source change, the first test builds twice.
 def test_power_loss_during_self_upgrade_leaves_a_working_build(
     forge: HostFactory, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     machine = forge.machine()
-    enlarge(machine.disk)
+    machine.enlarge()
     host = SelfUpgradingHost(machine, standin(EDGECORE), tarball())
     try:
         host.machine.boot()

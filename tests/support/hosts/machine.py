@@ -47,6 +47,10 @@ class Machine:
 
     # ---- Disk -------------------------------------------------------------------------------------------------------
 
+    def enlarge(self) -> None:
+        """Grow the disk to 4 GiB before it is mounted. The image stays sparse."""
+        _do(["resize2fs", "-f", str(self.disk), "4G"])
+
     def mount(self) -> Path:
         """Mount the disk if necessary and return the mount point."""
         if not os.path.ismount(self.root):
