@@ -10,4 +10,4 @@ upgrader:
       config: /opt/tomcat/conf
       allow: [registry.example/tomcat]
       probes:
-        - tcp: 127.0.0.1:8004
+        - http: http://127.0.0.1:8004/

@@ -165,6 +165,7 @@ RECIPES = (
         install=f"mv release /opt/tomcat; cd /opt/tomcat/webapps; rm -r {' '.join(_SAMPLES)}; mkdir mine; "
         "echo hello > mine/index.html; sed -i s/8080/8004/ ../conf/server.xml; chown -R tomcat: /opt/tomcat",
         excluded=tuple(f"/opt/tomcat/webapps/{name}" for name in _SAMPLES),
+        store="http GET http://127.0.0.1:8004/",  # The first request compiles the page, which can outlast a probe.
         read=f"for name in {' '.join(_SAMPLES)}; "
         "do http GET http://127.0.0.1:8004/$name/ 2>&1 | grep 'Error 404'; done; "
         "http GET http://127.0.0.1:8004/mine/",
