@@ -23,6 +23,7 @@ from shipping.single_file import archive_in
 from shipping.toolchain import this_machine
 from tests import TOP
 from tests.compat.released import FIRST, Release
+from tests.support.servers import conda
 from tests.support.tools.source_tree import relative, tracked
 
 PARTS = (
@@ -109,7 +110,11 @@ def _released(release: Release, only: str) -> Path:
         with tempfile.TemporaryDirectory(prefix="beehive-source-") as directory:
             _do(["git", "archive", "--output", f"{directory}/source.tar", release.commit])
             _do(["tar", "xf", f"{directory}/source.tar", "-C", directory])
-            build = [sys.executable, "shipping/build.py", "--out", str(out), *options]
+            python = sys.executable
+            if release == FIRST:  # Its build ships the Python that runs it. The later ones install their own.
+                conda.install(["python=3.11"], Path(directory, "python"))
+                python = f"{directory}/python/bin/python3"
+            build = [python, "shipping/build.py", "--out", str(out), *options]
             _do(build, Path(directory))  # it imports from there
 
     return cached(f"released-{release.commit}-{only}", make)
