@@ -47,6 +47,7 @@ async def join_two_and_revoke_one(cloud, directory):
     for name in ("good", "stolen"):
         await cloud.join(name, directory / name)
     await cloud.revoke("stolen")
+    await until(lambda: revocations.read(cloud.secrets.stored[SERVER][1]).not_before("stolen"), "the list is copied")
 
 
 async def assert_admits_only(cloud, directory, *names):
