@@ -1,6 +1,5 @@
 """A release's further files are installed and rolled back with its program, wherever keadm is interrupted."""
 
-import contextlib
 import os
 import re
 
@@ -69,12 +68,17 @@ def test_no_interruption_leaves_a_mixture(tmp_path, manner, steps):
     assert_only(host, SECOND if manner == "good" else FIRST)
     points = [at for at, step in enumerate(host.files.steps[before:]) if re.match(steps, step)]
     assert len(points) >= 3
+    killed = 0
     for at in points:
         host, plan = staged(tmp_path / str(at), manner)
         host.files.kill_before = len(host.files.steps) + at
-        with contextlib.suppress(Killed):
+        try:
             run_attempt(host, plan)
+        except Killed:
+            killed += 1
+        host.files.kill_before = -1  # A run may have a few steps fewer than the first one had.
         assert_only(host, run_attempt(host, plan).to_version)
+    assert killed > 0.9 * len(points)
 
 
 def test_changed_staged_companion_is_not_installed(tmp_path):
