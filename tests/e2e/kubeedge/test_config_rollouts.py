@@ -1,12 +1,14 @@
 """ConfigRollouts on real EdgeCores with a Pod that holds data, with Beehive installed as the docs say."""
 
 import re
+import sys
 
 import pytest
 
-from tests.support.cluster import kubeedge
+from tests.support.cluster import chat, kubeedge
 from tests.support.cluster.kubeedge import NEW, CloudCore
-from tests.support.cluster.quickstart import build_and_publish, install, versions
+from tests.support.cluster.network import GATEWAY
+from tests.support.cluster.quickstart import build_and_publish, install, set_values, versions
 from tests.support.cluster.shop import IMAGE, Shop
 from tests.support.manual.docs import blocks
 from tests.support.tools.waiting import wait_until
@@ -137,3 +139,34 @@ def test_edit_by_hand_of_an_earlier_revisions_field_is_reported_and_kept(site):
     site.wait("dense", revision=3, changedByHand=1, inProgress=0)
 
     assert site.having("maxPods: 99") == [host.name]
+    assert f"{host.name}: changed by hand" in site.type("beehive rollout describe dense")
+    assert "Rollout dense leaves 1 node alone after a change by hand" in site.type("beehive status || true")
+
+
+def test_take_back_and_an_undo_that_changes_no_host_say_what_they_have_done(site, workstation, tmp_path):
+    messages = tmp_path / "chat.jsonl"
+    messages.touch()
+    site.cluster.network.start("chat", sys.executable, chat.__file__, GATEWAY, "8099", messages)
+    site.type(f"kubectl -n kubeedge create secret generic notifier --from-literal=urls=json://{GATEWAY}:8099")
+    set_values(
+        workstation, "secretMounts.notifier=/var/run/notifier", "config.notifier.urlsFile=/var/run/notifier/urls"
+    )
+    kubelet = "modules.edged.tailoredKubeletConfig"
+    selector = f"--selector kubernetes.io/hostname={site.hosts[1].name}"
+    site.type(f"beehive rollout create logs --set {kubelet}.containerLogMaxSize=20Mi {selector} --yes")
+    site.wait("logs", reason="Soaking")
+    site.type("beehive rollout promote logs --yes")
+    site.wait("logs", phase="Completed")
+    before = site.files()
+    site.type(f"beehive rollout set logs --set {kubelet}.containerLogMaxFiles=7 --yes")
+    site.wait("logs", reason="Soaking", revision=2)
+
+    site.type(f"beehive rollout set logs --unset {kubelet}.containerLogMaxFiles --yes")
+    site.wait("logs", phase="Completed", revision=3)
+    site.type("beehive rollout undo logs --yes")
+    site.wait("logs", phase="RolledBack")
+
+    assert site.files() == before
+    (job,) = re.findall(r"take back (logs\S+)", site.type("beehive job list"))
+    assert f"rollback of the settings of {job}" in site.type("kubectl get events --all-namespaces")
+    wait_until(lambda: "No host had to go back." in messages.read_text(), "the chat", 180, seen=messages.read_text)
