@@ -117,6 +117,7 @@ def test_edgecore_has_every_field_of_the_table_with_its_type(edges):
     problems = []
     for (keys, kind), line in zip(fields.items(), output_lines, strict=True):
         other = r"\S*\[\S+|v1\.\w+" if kind[0] in "[{" else r"\w+\.\w+" if schema.fields_of(kind) else kind
-        if not re.search(rf"\b{keys[-1]} of type ({types.get(kind, other)})$", line):
+        # Since Go 1.27, the message does not name a field whose type decodes itself, such as a duration.
+        if not re.search(rf"\b({keys[-1]}|Go value) of type ({types.get(kind, other)})$", line):
             problems.append((schema.show(keys), kind, line))
-    assert not problems
+    assert not problems, "\n".join(map(str, problems))
