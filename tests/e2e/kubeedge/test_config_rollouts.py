@@ -139,7 +139,7 @@ def test_edit_by_hand_of_an_earlier_revisions_field_is_reported_and_kept(site):
     site.wait("dense", revision=3, changedByHand=1, inProgress=0)
 
     assert site.having("maxPods: 99") == [host.name]
-    assert f"{host.name}: changed by hand" in site.type("beehive rollout describe dense")
+    assert f"{host.name}: Changed by hand" in site.type("beehive rollout describe dense")
     assert "Rollout dense leaves 1 node alone after a change by hand" in site.type("beehive status || true")
 
 
