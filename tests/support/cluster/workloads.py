@@ -113,7 +113,7 @@ def draw_workloads(dice: random.Random):
 
     workloads = [draw("proxy", ["DaemonSet"])]
     for role in dice.sample(ROLES, dice.randint(3, 5)):
-        if role == "database":  # If it had no controller, a shutdown would take it from its client for good.
+        if role == "database":  # If it had no controller, its client would lose it permanently at a shutdown.
             workloads.append(draw(role, ("Deployment", "StatefulSet", "DaemonSet", "Static")))
             workloads.append(draw(dice.choice(("waiting-client", "crashing-client"))))
         else:

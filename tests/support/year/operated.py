@@ -31,7 +31,7 @@ from tests.support.year.generated import spread
 from tests.support.year.host import DAY, HOUR, _about
 from tests.support.year.weeks import WEEK, WeekFleet, WeekHost
 
-CRASHES, DIES, FAILS = "crashes every hour", "dies for good", "fails, and so does its rollback"
+CRASHES, DIES, FAILS = "crashes every hour", "dies permanently", "fails, and so does its rollback"
 _STEP = 300.0
 _LIMIT = 1200.0
 """Seconds for which a fault may be knowable before something must need a person."""
