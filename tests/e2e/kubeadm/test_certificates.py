@@ -7,10 +7,8 @@ import base64
 import contextlib
 import itertools
 import json
-import sys
 import threading
 import time
-from pathlib import Path
 
 import pytest
 import yaml
@@ -52,9 +50,7 @@ class Site:
         self.api = cluster.api
         self.type = workstation.type
         self.old_end = 0.0
-        self._chat = cluster.directory / "chat.jsonl"
-        self._chat.touch()
-        cluster.network.start("chat", sys.executable, Path(chat.__file__), GATEWAY, "8099", self._chat)
+        self._chat = chat.start(cluster.network, GATEWAY, cluster.directory / "chat.jsonl")
 
     def messages(self):
         """Return the chat's messages about certificates."""

@@ -1,7 +1,6 @@
 """ConfigRollouts on real EdgeCores with a Pod that holds data, with Beehive installed as the docs say."""
 
 import re
-import sys
 
 import pytest
 
@@ -144,9 +143,7 @@ def test_edit_by_hand_of_an_earlier_revisions_field_is_reported_and_kept(site):
 
 
 def test_take_back_and_an_undo_that_changes_no_host_say_what_they_have_done(site, workstation, tmp_path):
-    messages = tmp_path / "chat.jsonl"
-    messages.touch()
-    site.cluster.network.start("chat", sys.executable, chat.__file__, GATEWAY, "8099", messages)
+    messages = chat.start(site.cluster.network, GATEWAY, tmp_path / "chat.jsonl")
     site.type(f"kubectl -n kubeedge create secret generic notifier --from-literal=urls=json://{GATEWAY}:8099")
     set_values(
         workstation, "secretMounts.notifier=/var/run/notifier", "config.notifier.urlsFile=/var/run/notifier/urls"

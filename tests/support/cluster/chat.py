@@ -4,6 +4,13 @@ import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 
+def start(network, address, messages):
+    """Serve on port 8099 of the address in the network, and return the file that receives the messages."""
+    messages.touch()
+    network.start("chat", sys.executable, __file__, address, "8099", messages)
+    return messages
+
+
 class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         with open(sys.argv[3], "ab") as file:
