@@ -82,6 +82,12 @@ def test_real_kubelet_leaves_the_inventory_in_place(cluster, containers):
     assert condition == before[0] or condition["reason"] == "NotConnected", "only the cloud changes the condition"
 
 
+def restart_agent(edge):
+    """Restart the agent, and wait for its session, because until then a job would begin with another node."""
+    edge.type("systemctl restart beehive-edge")
+    wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+
+
 @contextlib.contextmanager
 def with_settings(edge, upgrader):
     """Run the agent with these lines merged into its `upgrader` section."""
@@ -91,12 +97,10 @@ def with_settings(edge, upgrader):
     for group, values in yaml.safe_load("\n".join(upgrader)).items():
         changed["upgrader"][group] = {**changed["upgrader"].get(group, {}), **values}
     settings.write_text(yaml.safe_dump(changed))
-    edge.type("systemctl restart beehive-edge")
-    # Until it has connected again, a job would begin with another node.
-    wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+    restart_agent(edge)
     yield
     settings.write_text(before)
-    edge.type("systemctl restart beehive-edge")
+    restart_agent(edge)
 
 
 def publish_agent(workstation, version):
