@@ -1,6 +1,6 @@
 """The quick start, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
 
-The tests share one installation. Up to those of the drain, each leaves edge-7 and edge-8 at the old version. The last
+The tests share one installation. Up to those of the drain, each leaves the nodes at their first versions. The last
 one uninstalls Beehive.
 """
 
@@ -241,6 +241,8 @@ def test_host_that_reaches_only_the_hub_upgrades_from_a_signed_delta(cluster, wo
         cluster.wait_for_job("unsigned", "Failure")
         assert "cannot supply a signed" in cluster.entries("unsigned")[edge.name]["reason"]
         assert NEW in edge.type("kubelet --version")
+    edge.type("beehive keadm rollback edge --target kubelet")
+    cluster.wait_for_node(edge.name, PATCHED)
 
 
 @pytest.mark.exhaustive
@@ -327,7 +329,8 @@ def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstatio
     wait_until(lambda: pods_on(cluster, "edge-9", *own[:3], "beehive/role=leader"), "one leads", 120, pause=1)
     create_job("self", f"v{NEW}")
     cluster.wait_for_job("self", "Completed")
-    assert cluster.entries("self")["edge-9"]["phase"] == "Successful"
+    entry = cluster.entries("self")["edge-9"]
+    assert entry["phase"] == "Successful", entry
     assert (len(pods_on(cluster, "cloud-1", *own)), pods_on(cluster, "edge-9", *own)) == (2, set())
     cluster.api.kubectl("uncordon", "edge-7", "edge-8")
 
