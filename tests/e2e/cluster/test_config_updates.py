@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.support.cluster.node import PAUSE
-from tests.support.cluster.quickstart import EDGES, versions
+from tests.support.cluster.quickstart import EDGES, versions, wait_for_session
 from tests.support.cluster.shop import Shop
 from tests.support.tools.waiting import wait_until
 
@@ -27,7 +27,7 @@ def allowing_fields(cluster, name, has_directory=True):
         for path, text in files.items():
             edge.write(path, text)
         edge.type("systemctl daemon-reload; systemctl restart kubelet beehive-edge")
-        wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+        wait_for_session(edge)
         wait_until(lambda: versions(cluster, name), "the agent is connected", 120, pause=1)
 
     edge.type(f"mkdir -p {DIRECTORY}")

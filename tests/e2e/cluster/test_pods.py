@@ -6,6 +6,7 @@ import pytest
 import yaml
 
 from tests.support.cluster.node import PAUSE
+from tests.support.cluster.quickstart import wait_for_session
 from tests.support.tools.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.usefixtures("containers")]
@@ -35,7 +36,7 @@ def edge(cluster, containers):
         for path, text in files.items():
             node.write(path, text)
         node.type("systemctl restart kubelet beehive-edge")
-        wait_until(lambda: '"connected":true' in node.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+        wait_for_session(node)
 
     agent = yaml.safe_load(before[AGENT])
     agent.setdefault("upgrader", {}).update(targets=TARGETS, probing={"timeout": "30s"})

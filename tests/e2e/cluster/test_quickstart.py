@@ -26,6 +26,7 @@ from tests.support.cluster.quickstart import (
     PATCHED,
     pods_of,
     versions,
+    wait_for_session,
 )
 from tests.support.manual.docs import blocks
 from tests.support.servers.build import build, kubernetes
@@ -85,7 +86,7 @@ def test_real_kubelet_leaves_the_inventory_in_place(cluster, containers):
 def restart_agent(edge):
     """Restart the agent, and wait for its session, because until then a job would begin with another node."""
     edge.type("systemctl restart beehive-edge")
-    wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
+    wait_for_session(edge)
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.node import Node
 from tests.support.cluster.workstation import Workstation
 from tests.support.manual.docs import blocks
+from tests.support.tools.waiting import wait_until
 
 PAGE = "quickstart.md"
 OLD, NEW, PATCHED, FAULTY = "1.33.4", "1.34.3", "1.34.0", "v1.34.9"
@@ -55,3 +56,8 @@ def versions(cluster: Cluster, name: str = "edge-7") -> dict[str, str]:
     inventory = json.loads(node["metadata"]["annotations"].get("beehive/inventory", "{}"))
     targets = inventory.get("targets", ()) if conditions.get("BeehiveAgentConnected") == "True" else ()
     return {one["name"]: one.get("version") for one in targets}
+
+
+def wait_for_session(node):
+    """Wait until the agent on the host says that it is connected."""
+    wait_until(lambda: '"connected":true' in node.type("beehive edge status -o json | tr -d ' '"), "a session", 120)
