@@ -57,10 +57,9 @@ def test_broken_api_server_halts_at_the_first_node_and_leaves_the_cluster_usable
 
 
 def test_retry_applies_on_that_node_alone_and_keeps_the_quorum(guide, members):
+    """Only the registry is corrected. The rollout's rehearsal has brought the broken image to all three nodes."""
     (first,) = (node for node in guide.cluster.nodes.values() if commands(node))
     guide.cluster.publish_images(NEW)
-    first.type(f"ctr -n k8s.io images rm $(ctr -n k8s.io images ls -q | grep registry.example/{IMAGE})")
-    first.type(f"ctr -n k8s.io images pull registry.example/{IMAGE} > /dev/null")
     guide.retry()
     guide.wait_for("Completed")
     for node in guide.cluster.nodes.values():

@@ -37,11 +37,11 @@ class Containerd:
     """The clients of a running containerd."""
 
     def __init__(self, socket: Path) -> None:
-        self._socket = socket
+        self.socket = socket
 
     def ctr(self, *arguments: str) -> str:
         """Run `ctr` in the kubelet's namespace, and return its output."""
-        command = ["ctr", f"--address={self._socket}", "--namespace=k8s.io", *arguments]
+        command = ["ctr", f"--address={self.socket}", "--namespace=k8s.io", *arguments]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=90)
         assert done.returncode == 0, done.stderr
         return done.stdout
@@ -57,7 +57,7 @@ class Containerd:
         return not self._call("ListImages", b"")
 
     def _call(self, method: str, request: bytes) -> str:
-        with grpc.insecure_channel(f"unix://{self._socket}") as channel:
+        with grpc.insecure_channel(f"unix://{self.socket}") as channel:
             try:
                 channel.unary_unary(f"/runtime.v1.ImageService/{method}")(request, timeout=90)
             except grpc.RpcError as error:

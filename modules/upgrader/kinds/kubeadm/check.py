@@ -23,10 +23,10 @@ from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.kubeadm import coredns, kube_proxy, static_pods
 from modules.upgrader.kinds.kubeadm.commands import API_TIMEOUT, UPGRADE_TIMEOUT, Kubeadm, run
 from modules.upgrader.kinds.kubeadm.edits import check_edits
+from modules.upgrader.kinds.kubeadm.images import Images
 from modules.upgrader.staging import endpoint
 from modules.upgrader.staging.headroom import with_headroom
 
-_PULL_TIMEOUT = 900.0
 _REWRITES_FLAGS = (1, 34)
 _BARE_FLAG = re.compile(r'[\s"](--[\w-]++)(?:"|\s++(?:--|"|\Z))')
 
@@ -101,10 +101,11 @@ def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
         with independent():
             tool.plan()
     runtime = endpoint.find(tool.host.config)
+    node_images = Images(tool.host, Cri(runtime.socket, runtime.origin))
     for image in images:
         report(f"providing {image}")
         with independent():
-            anyio.run(_provide_image, Cri(runtime.socket, runtime.origin), image)
+            anyio.run(node_images.provide, image)
 
 
 def version_problem(wanted: str, cluster: str, api_server: str) -> str | None:
@@ -150,14 +151,3 @@ def _images(tool: Kubeadm) -> list[str]:
         yaml.safe_dump(tool.cluster | {"kubernetesVersion": tool.version}, config)
         config.flush()
         return run((tool.program, "config", "images", "list", f"--config={config.name}")).split()
-
-
-async def _provide_image(runtime: Cri, image: str) -> None:
-    """Have the runtime pull the image if it lacks it, as kubeadm would once it has begun."""
-    if await runtime.image(image) is None:
-        try:
-            with anyio.fail_after(_PULL_TIMEOUT):
-                await runtime.pull(image, None)
-        except (RejectedError, TimeoutError) as error:
-            why = str(error) or f"timed out after {_PULL_TIMEOUT:g} s"
-            raise RejectedError(f"{image} is not on this node and cannot be pulled: {why}") from None
