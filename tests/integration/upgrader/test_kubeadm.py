@@ -71,12 +71,18 @@ async def upgrade(host, attempt=0):
     return ended
 
 
-def rehearse(host):
-    """Return the obstacles that a rehearsal finds with the new kubeadm and the real kubelet, and what it leaves out."""
+def new_tool(host):
+    """Return the new kubeadm's stand-in, with the real kubelet."""
     tool = Kubeadm(host.host, NEW, host.root / "usr/bin")
     tool.program = host.write("new/kubeadm", host.script("kubeadm", NEW))
     tool.program.chmod(0o755)
     tool.kubelet = build(kubernetes("kubelet"))
+    return tool
+
+
+def rehearse(host):
+    """Return the obstacles that a rehearsal finds with the new kubeadm and the real kubelet, and what it leaves out."""
+    tool = new_tool(host)
     with rehearsing(precedes_drain=False) as found, independent():
         check_upgrade(tool)
     return [sanitised(str(error)) for error in found.errors], found.unchecked

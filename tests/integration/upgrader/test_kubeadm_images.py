@@ -6,14 +6,11 @@ import anyio
 import pytest
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.health.obstacles import rehearsing
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.kinds.kubeadm import check
-from modules.upgrader.kinds.kubeadm.commands import Kubeadm
-from tests.integration.upgrader.test_kubeadm import etcd, server
+from tests.integration.upgrader.test_kubeadm import etcd, new_tool, rehearse, server
 from tests.integration.upgrader.test_pull import real, root
-from tests.support.servers.build import build, kubernetes
 from tests.support.upgrader.kubeadm import NEW
 from tests.support.upgrader.pulls import hosts_file
 
@@ -38,16 +35,11 @@ class Node:
         return digest in self._real.ctr("images", "list", f'name=="{self.names[0]}"')
 
     def check(self):
-        tool = Kubeadm(self.host.host, NEW, self.host.root / "usr/bin")
-        tool.program = self.host.write("new/kubeadm", self.host.script("kubeadm", NEW))
-        tool.program.chmod(0o755)
-        tool.kubelet = build(kubernetes("kubelet"))
-        check.check_upgrade(tool)
+        check.check_upgrade(new_tool(self.host))
 
     def rehearse(self):
-        with rehearsing(precedes_drain=False) as found:
-            self.check()
-        assert not found.errors
+        obstacles, _ = rehearse(self.host)
+        assert not obstacles
 
 
 @pytest.fixture
