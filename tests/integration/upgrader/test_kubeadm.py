@@ -15,17 +15,15 @@ from beehive.errors import RejectedError
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Hook, Hooks, NamedTarget
-from modules.upgrader.host.health.obstacles import independent, rehearsing
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import new_kubelet
 from modules.upgrader.host.kubernetes.etcd import write_snapshot
 from modules.upgrader.host.program.version_probe import version_of
 from modules.upgrader.host.services.invocation import Invocation
 from modules.upgrader.keadm import dry_run, enabling
-from modules.upgrader.kinds.kubeadm.check import check_upgrade, version_problem
-from modules.upgrader.kinds.kubeadm.commands import Kubeadm, run
+from modules.upgrader.kinds.kubeadm.check import version_problem
+from modules.upgrader.kinds.kubeadm.commands import run
 from modules.upgrader.presets import PRESETS
-from modules.upgrader.redaction import sanitised
 from modules.upgrader.targets import Targets, enabled_file, load_enabled
 from modules.upgrader.versions.datastore_copies import remember_copies, remove_copies
 from tests.support.fakes.peers import alone
@@ -35,7 +33,7 @@ from tests.support.servers.build import build, kubernetes
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.tools.waiting import wait_until
 from tests.support.upgrader.driver import done, upgrader
-from tests.support.upgrader.kubeadm import API_SERVER, CONFIG, FLAGS, IMAGE, NEW, OLD, OLD_FLAGS, KubeadmHost
+from tests.support.upgrader.kubeadm import API_SERVER, CONFIG, FLAGS, IMAGE, NEW, OLD, OLD_FLAGS, KubeadmHost, rehearse
 
 SPEC = {"version": NEW, "image": IMAGE}
 ADMIN_CONF = "etc/kubernetes/admin.conf"
@@ -69,23 +67,6 @@ async def upgrade(host, attempt=0):
                 break
             assert step != "Check" or ended.wait_seconds > 0
     return ended
-
-
-def new_tool(host):
-    """Return the new kubeadm's stand-in, with the real kubelet."""
-    tool = Kubeadm(host.host, NEW, host.root / "usr/bin")
-    tool.program = host.write("new/kubeadm", host.script("kubeadm", NEW))
-    tool.program.chmod(0o755)
-    tool.kubelet = build(kubernetes("kubelet"))
-    return tool
-
-
-def rehearse(host):
-    """Return the obstacles that a rehearsal finds with the new kubeadm and the real kubelet, and what it leaves out."""
-    tool = new_tool(host)
-    with rehearsing(precedes_drain=False) as found, independent():
-        check_upgrade(tool)
-    return [sanitised(str(error)) for error in found.errors], found.unchecked
 
 
 def reported(host):

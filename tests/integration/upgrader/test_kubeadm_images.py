@@ -9,12 +9,10 @@ from beehive.errors import RejectedError
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.kinds.kubeadm import check
-from tests.integration.upgrader.test_kubeadm import etcd, new_tool, rehearse, server
-from tests.integration.upgrader.test_pull import real, root
-from tests.support.upgrader.kubeadm import NEW
-from tests.support.upgrader.pulls import hosts_file
+from tests.support.servers.etcd import EtcdCluster
+from tests.support.upgrader.kubeadm import NEW, KubeadmHost, new_tool, rehearse
+from tests.support.upgrader.pulls import hosts_file, runtime
 
-__all__ = ["etcd", "real", "root", "server"]
 pytestmark = pytest.mark.root(reason="containerd's CRI needs root")
 
 
@@ -42,13 +40,29 @@ class Node:
         assert not obstacles
 
 
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    return tmp_path_factory.mktemp("p")
+
+
+@pytest.fixture(scope="module")
+def servers(root, tmp_path_factory):
+    etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd"), size=1)
+    with runtime(root) as containerd:
+        yield etcd, containerd
+    etcd.remove()
+
+
 @pytest.fixture
-def node(server, real, registry, monkeypatch):
-    server.layout.etc.mkdir(parents=True)  # The download of the release makes it.
-    made = Node(server, real, registry)
+def node(tmp_path, servers, registry, monkeypatch):
+    etcd, containerd = servers
+    host = KubeadmHost(tmp_path / "host", etcd)
+    host.layout.etc.mkdir(parents=True)  # The download of the release makes it.
+    made = Node(host, containerd, registry)
     monkeypatch.setattr(check, "_images", lambda _: made.names)
     monkeypatch.setattr(check, "Cri", lambda *_: made.runtime)
-    return made
+    yield made
+    host.end()
 
 
 def test_image_that_is_corrected_after_a_rehearsal_is_pulled_again(node):

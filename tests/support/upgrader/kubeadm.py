@@ -16,7 +16,11 @@ import yaml
 
 from beehive.config import Duration
 from modules.upgrader.config import Config, Images, NamedTarget
+from modules.upgrader.host.health.obstacles import independent, rehearsing
 from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.kubeadm.check import check_upgrade
+from modules.upgrader.kinds.kubeadm.commands import Kubeadm
+from modules.upgrader.redaction import sanitised
 from modules.upgrader.targets import Targets
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.scripts import RUN_UNTIL_STOPPED
@@ -162,3 +166,20 @@ class KubeadmHost(EdgeHost):
         """Return the versions of the three installed programs."""
         programs = (self.root / "usr/bin" / name for name in _SCRIPTS)
         return {subprocess.check_output([one, "--version"], text=True).strip() for one in programs}
+
+
+def new_tool(host):
+    """Return the new kubeadm's stand-in, with the real kubelet."""
+    tool = Kubeadm(host.host, NEW, host.root / "usr/bin")
+    tool.program = host.write("new/kubeadm", host.script("kubeadm", NEW))
+    tool.program.chmod(0o755)
+    tool.kubelet = build(kubernetes("kubelet"))
+    return tool
+
+
+def rehearse(host):
+    """Return the obstacles that a rehearsal finds with the new kubeadm and the real kubelet, and what it leaves out."""
+    tool = new_tool(host)
+    with rehearsing(precedes_drain=False) as found, independent():
+        check_upgrade(tool)
+    return [sanitised(str(error)) for error in found.errors], found.unchecked
