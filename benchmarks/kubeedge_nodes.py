@@ -36,6 +36,9 @@ class EdgeCores(Edges):
             self.online.discard(node)
             link.cut()
 
+    async def _send_inventory(self, node: str) -> None:
+        """Send nothing, because an EdgeCore has no inventory."""
+
     async def _upgrade(self, link: Uplink, resource: str, version: str) -> None:
         """Take as long as a simulated agent, which has the same three steps of work."""
         route = {"source": "websocket", "group": "hub", "operation": "UpdateNodeActionStatus", "resource": resource}
