@@ -358,7 +358,7 @@ class OperatedFleet(WeekFleet):
         absent = [host for host in self.hosts if not host.epoch]
         return bool(
             any(self._list_faults())
-            or any(host.crashes or self._is_doubtful(host) for host in self.hosts)
+            or any(host.crashes or self._is_doubtful(host) or self._is_gone(host) for host in self.hosts)
             or len(absent) == self.size
             or lacking
             or (self._work in self.cloud.rollouts and self._is_waiting_for and (absent or self.version in self.effects))
@@ -374,6 +374,11 @@ class OperatedFleet(WeekFleet):
             return False
         usual = sorted(length for end, length in host.absences if end < host.changed_at)[-2:-1]
         return self.now - host.left_at > max(usual, default=0)
+
+    def _is_gone(self, host):
+        """Return whether it has been away for three days, and for longer than ever before."""
+        longest = max((length for _, length in host.absences), default=0)
+        return host.left_at is not None and self.now - host.left_at > max(3 * DAY, longest)
 
     async def _observe(self):
         compared = set()
@@ -414,9 +419,12 @@ class OperatedFleet(WeekFleet):
             host.was_faulty = is_faulty or (host.was_faulty and not host.epoch)
 
     async def _compare(self, problems):
-        """Run the notifier's passes for two minutes, and ask every view about the problems that have lasted."""
+        """Run the notifier's passes, and ask every view about the problems that have lasted.
+
+        The first pass comes after half a minute. The manual then gives further hosts two minutes to join a message.
+        """
         leader = self.cloud.hub
-        for _ in range(4):
+        for _ in range(5):
             await asyncio.sleep(30.5)
             self._notifier._loop.wake()
             problems = problems & views.ask_status(self.cloud, self._objects)
