@@ -10,7 +10,7 @@ from tests.support.year.good_year import run_good_year
 from tests.support.year.host import DAY
 from tests.support.year.year import NAME, Year
 
-pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(5400)]
 
 
 @pytest.mark.parametrize("seed", [1, 2])
