@@ -183,7 +183,9 @@ class Operator(RuleBasedStateMachine):
         running = [name for name in self.sim.nodes if self.program(name).version == self.version]
         in_doubt = set(NAMES) - self.sim.online
         self.require(running or in_doubt, "a stage passes only while a node runs the release")
-        self.require(len(self.crashed_canaries()) <= self.tolerated(), NO_BLIND_PASS)
+        # With a hold, the operator has told the stage not to wait for that host's report.
+        counted = [name for name in self.crashed_canaries() if self.is_known(name) or not self.is_held(name)]
+        self.require(len(counted) <= self.tolerated(), NO_BLIND_PASS)
 
     def check_settled(self):
         sim, status, version = self.sim, self.sim.status, self.version

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from beehive.api.objects import noderollout as api
 from tests.support.rollouts.machine import Operator
 
 EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
@@ -14,6 +15,23 @@ EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 @pytest.mark.timeout(3600)
 def test_invariants_hold_whatever_operators_do():
     run_state_machine_as_test(Operator, settings=settings(max_examples=EXAMPLES, stateful_step_count=30))
+
+
+@pytest.mark.parametrize(
+    ("is_held", "loses_agent", "passes"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+def test_hold_ends_the_wait_for_a_silent_canary_but_excuses_no_crash_that_is_seen(is_held, loses_agent, passes):
+    operator = Operator()
+    try:
+        operator.create(program=None, on_failure=api.HALT, size=2, pause=None)
+        if is_held:
+            operator.hold(name="edge-0", pause=None)
+        operator.crash(nth=0, restarts=False, loses_agent=loses_agent, pause=None)
+        assert list(operator.crashed) == ["edge-0"]
+        operator.approve(pause=None)
+        assert (operator.sim.stage_phases()[0] == api.PASSED) == passes
+    finally:
+        operator.teardown()
 
 
 @pytest.mark.exhaustive
