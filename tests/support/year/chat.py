@@ -65,14 +65,6 @@ class ChatHost(OperatedHost):
     def is_out_of_service(self):
         return self.is_dead or self._is_kubelet_broken
 
-    @property
-    def away_for(self):
-        return 0 if self.left_at is None else self._loop.time() - self.left_at
-
-    @property
-    def longest_absence(self):
-        return max((length for _, length in self.absences), default=0)
-
     def _observe_idly(self, uptime):
         """A real agent observes every 15 seconds, so it also saves a run of a few minutes between two power cuts."""
         Host._observe_idly(self, uptime)

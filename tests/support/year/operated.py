@@ -62,6 +62,14 @@ class OperatedHost(WeekHost):
         self.absences = []
         """The end and the length of each time without a session."""
 
+    @property
+    def away_for(self):
+        return 0 if self.left_at is None else self._loop.time() - self.left_at
+
+    @property
+    def longest_absence(self):
+        return max((length for _, length in self.absences), default=0)
+
     def _start_agent(self):
         if not self.is_agent_dead:
             super()._start_agent()
@@ -343,7 +351,7 @@ class OperatedFleet(WeekFleet):
             if host.crashes >= 5:
                 yield ("keeps crashing", host.name), bool(host.epoch)
             if host.is_agent_dead and host.left_at is not None:
-                is_unusual = self.now - host.left_at > 2 * max((length for _, length in host.absences), default=0)
+                is_unusual = host.away_for > 2 * host.longest_absence
                 was_seen = host.left_at >= self.past  # The past runs without a cloud, so no Node records it.
                 yield ("agent away", host.name), host.is_reachable and is_unusual and was_seen
             job = self.cloud.store.jobs.get(self._work)
@@ -377,8 +385,7 @@ class OperatedFleet(WeekFleet):
 
     def _is_gone(self, host):
         """Return whether it has been away for three days, and for longer than ever before."""
-        longest = max((length for _, length in host.absences), default=0)
-        return host.left_at is not None and self.now - host.left_at > max(3 * DAY, longest)
+        return host.away_for > max(3 * DAY, host.longest_absence)
 
     async def _observe(self):
         compared = set()
