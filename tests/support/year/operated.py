@@ -381,7 +381,7 @@ class OperatedFleet(WeekFleet):
         if host.left_at is None or host.changed_at is None or host.left_at > host.changed_at + 2 * HOUR:
             return False
         usual = sorted(length for end, length in host.absences if end < host.changed_at)[-2:-1]
-        return self.now - host.left_at > max(usual, default=0)
+        return host.away_for > max(usual, default=0)
 
     def _is_gone(self, host):
         """Return whether it has been away for three days, and for longer than ever before."""
